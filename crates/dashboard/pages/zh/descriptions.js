@@ -142,11 +142,12 @@ export const descriptions = {
     "`COUNT, TIME, BAN TIME`：Zone 开启 `enable_flapping_detect` 时，在 TIME 内连接 COUNT 次的客户端被封禁 BAN TIME。",
   "Accepts clients that no authentication method knows. `false_quick_deny` also refuses every client without a user name, even if its client id has a password. `without_username` accepts only those that send no user name.":
     "接受所有认证方式都不认识的客户端。`false_quick_deny` 还会拒绝所有没有用户名的客户端，即使其客户端 ID 设有密码。`without_username` 只接受未发送用户名的客户端。",
-  "Answer to a publish or subscribe that no access rule matches.": "没有访问规则匹配时对发布或订阅的判定。",
-  "The time at which the ACL decides about reading. `subscribe`: for each filter of a SUBSCRIBE. `delivery`: every filter is granted, and each message is checked instead. `both`: filters and messages. Back ends are not asked about messages: a message is denied unless an earlier source allows it.":
-    "ACL 判定读取权限的时机。`subscribe`：针对 SUBSCRIBE 的每个过滤器。`delivery`：允许所有过滤器，改为检查每条消息。`both`：两者都检查。不会就消息询问后端：除非之前的来源允许，否则拒绝该消息。",
-  "Reaction to a packet that an access rule denies: ignore the packet, or disconnect the client.":
-    "报文被访问规则拒绝时的动作：忽略报文或断开客户端。",
+  "Answer to a publish or subscribe that no access rule matches. `auto` allows until the first allowing rule or ACL source exists, and denies from then on. A rule of a tenant counts for that tenant alone, and a rule for `$` topics does not count.":
+    "没有访问规则匹配时对发布或订阅的判定。`auto`：在出现第一条允许规则或 ACL 数据源之前允许，此后拒绝。租户的规则只影响该租户，针对 `$` 主题的规则不计。",
+  "The way in which the ACL decides about reading. `auto`: for each filter of a SUBSCRIBE, and a denied topic does not arrive by a wider filter. `subscribe`: only for the filters. `delivery`: every filter is granted, and each message needs a rule that allows it, before any back end. `both`: each filter and each message needs one.":
+    "ACL 判定读取权限的方式。`auto`：检查 SUBSCRIBE 的每个过滤器，且被拒绝的主题不会经更宽的过滤器送达。`subscribe`：只检查过滤器。`delivery`：允许所有过滤器，每条消息都需要一条位于所有后端之前的允许规则。`both`：过滤器和消息都需要允许规则。",
+  "Reaction to a packet that an access rule denies: ignore the packet, or disconnect the client. `auto` disconnects only for a message of QoS 1 or 2 before MQTT 5.0, whose acknowledgement cannot say no.":
+    "报文被访问规则拒绝时的动作：忽略报文或断开客户端。`auto` 只对 MQTT 5.0 之前的 QoS 1 或 2 消息断开连接，因为其确认报文无法表示拒绝。",
   "Largest packet that a client may send, in bytes; 0 and `256MB` are no limit. A CONNECT of more than 64 KiB is always refused.":
     "客户端可发送的最大报文字节数；0 和 `256MB` 表示不限。超过 64 KiB 的 CONNECT 总是被拒绝。",
   "Maximum length of a client id, in characters.": "客户端 ID 的最大字符数。",
@@ -1204,14 +1205,12 @@ export const descriptions = {
   "Changes the password of a client id. Fields: password, is_superuser.": "修改客户端 ID 的密码。字段：password、is_superuser。",
   "Lists the users. Filters: username, _like_username, group.": "列出用户。筛选条件：username、_like_username、group。",
   "Changes the password of a user. Fields: password, is_superuser.": "修改用户的密码。字段：password、is_superuser。",
-  "`true` refuses a login by a back end, a token or a certificate that names neither a tenant nor the platform, and lets a plain claim or field with the name of `tenants.attribute` name the tenant.":
-    "为 `true` 时，拒绝既未指明租户也未指明平台的后端、令牌或证书登录，并允许与 `tenants.attribute` 同名的普通声明或字段指明租户。",
+  "Refuses a login by a back end, a token or a certificate that names neither a tenant nor the platform, and lets a plain claim or field with the name of `tenants.attribute` name the tenant. `auto` does so if `tenants.attribute` is set.":
+    "拒绝既未指明租户也未指明平台的后端、令牌或证书登录，并允许与 `tenants.attribute` 同名的普通声明或字段指明租户。`auto` 在设置了 `tenants.attribute` 时如此。",
   "Maximum number of tenants with their own label in the metrics of a node. Each has eight series.":
     "在节点指标中拥有独立标签的租户数量上限。每个租户有八个序列。",
   "Syncs a retained message to this node's disk before its PUBACK, so that it survives a power cut of all nodes. Each acknowledgement then waits for the disk.":
     "在发送 PUBACK 之前将保留消息同步到本节点的磁盘，使其在所有节点断电后仍然保留。每次确认都会等待磁盘。",
-  "`true` refuses a login by a back end, a token or a certificate that names neither a tenant nor the platform, and lets a plain claim or field with the name of `tenants.attribute` name the tenant. Unset, such logins get in and raise an alarm, and with `false` they raise none.":
-    "`true` 拒绝既未指明租户也未指明平台的后端、令牌或证书登录，并允许名为 `tenants.attribute` 的普通声明或字段指明租户。未设置时此类登录可以进入并触发告警；设为 `false` 时不告警。",
   "Writes the users, ACL rules, bans, accounts and retained messages of one tenant to a file in data/backup.":
     "将一个租户的用户、ACL 规则、封禁、账户和保留消息写入 data/backup 中的文件。",
   "Imports only this tenant from a file of this node. The fields are those of data/import.":
@@ -1257,8 +1256,8 @@ export const descriptions = {
     "以逗号分隔的主题过滤器，访问规则对这些主题的决定不会被缓存。",
   "Lets `%c` and `%u` stand for the client id and the user name, in the topics of access rules and in mountpoints. With `off` they are plain text, and only `${clientid}` and `${username}` are placeholders.":
     "在访问规则的主题和挂载点中，让 `%c` 和 `%u` 代表客户端 ID 和用户名。设为 `off` 时它们是普通文本，只有 `${clientid}` 和 `${username}` 是占位符。",
-  "Lets a name with `/` fill a placeholder of a rule that allows, or a `${…}` of a mountpoint. The client `a/b` then shares topics with the client `a`.":
-    "允许含 `/` 的名称填入允许类规则的占位符或挂载点的 `${…}`。这样客户端 `a/b` 会与客户端 `a` 共用主题。",
+  "Lets a name with `/` fill a placeholder of a rule that allows, or one of a mountpoint. The client `a/b` then shares topics with the client `a`.":
+    "允许含 `/` 的名称填入允许类规则的占位符或挂载点的占位符。这样客户端 `a/b` 会与客户端 `a` 共用主题。",
   "Attributes that each client gets before its authentication, as `NAME=EXPRESSION` with commas between them, such as `tenant=nth(1, tokens(username, '-')), device=cn`.":
     "每个客户端在认证前获得的属性，写作 `NAME=EXPRESSION`，以逗号分隔，例如 `tenant=nth(1, tokens(username, '-')), device=cn`。",
   "An expression that replaces the client id of an MQTT client, such as `concat([client_attrs.tenant, ':', clientid])`. The client keeps its own id if the result is empty.":

@@ -695,9 +695,10 @@ export const reports = {
     "集群的设置值删除或停用了文件中的 {source}，因此 {listener} 允许任何人接入",
   "restore the source with `emqx_ctl conf unset {name}`, or delete it from the files too":
     "请用 `emqx_ctl conf unset {name}` 恢复该认证源，或将其从文件中一并删除",
-  "Logins such as that of {client} name no tenant, so the devices of different customers can read each other":
-    "{client} 等登录未指明租户，因此不同客户的设备可以互相读取消息",
-  "set tenants.required = true, or false if that is meant": "请设置 tenants.required = true；若确属有意，请设为 false",
+  "These clients are refused, as the ACL no longer allows a subscription, and their messages wait. Add a rule that allows it, or end the session by `emqx_ctl clients kick`: {clients}":
+    "ACL 不再允许某个订阅，以下客户端被拒绝连接，其消息仍在等待。请添加允许该订阅的规则，或用 `emqx_ctl clients kick` 结束会话：{clients}",
+  "These clients are disconnected, as the ACL denies a message that they will send again. Add a rule that allows it, or set acl_deny_action = ignore to acknowledge and drop it: {clients}":
+    "ACL 拒绝了以下客户端将会重发的消息，因此它们被断开。请添加允许该消息的规则，或设置 acl_deny_action = ignore 以确认并丢弃：{clients}",
   "a tenant's device whose user is deleted or mistyped gets in without a tenant, and meets others there":
     "租户的设备若用户已被删除或用户名有误，会以无租户身份接入，并与其他此类设备互通",
   "Each client can take the session of another user by its client id": "任何客户端都能凭客户端 ID 接管其他用户的会话",
@@ -708,10 +709,9 @@ export const reports = {
   "anonymous clients can log in": "匿名客户端可以登录",
   "remove {listener}, or give it another zone": "请删除 {listener}，或为其指定其他 zone",
   "add users or a source of authentication, and set {key} = false": "请添加用户或认证源，并设置 {key} = false",
-  "the ACL trusts user names, but a client of {source} can send any name":
-    "ACL 信任用户名，但 {source} 的客户端可以发送任意用户名",
-  "give passwords to users instead of client ids, and compare a claim of each token with the name":
-    "请为用户而不是客户端 ID 设置密码，并将令牌中的声明与用户名进行比较",
+  "allow each client the topics that it needs: from the first such rule on, only rules allow":
+    "请为各客户端允许其需要的主题：从第一条此类规则起，只有规则才能放行",
+  "{+rule}, for topics that begin with $": "{+rule}，针对以 $ 开头的主题",
   "The configured password of {users} is NOT IN EFFECT, as a stored one wins":
     "{users} 在配置中的密码未生效，因为已保存的密码优先",
   "set it by `emqx_ctl users update` or `clientid update`, or remove its lines":

@@ -39,19 +39,7 @@ pub async fn watch(node: &Node) {
 
 /// Raises and clears the alarms about clients that the ACL cuts off. `named` has the clients that each alarm names.
 fn check_cut_off(named: &mut [Vec<String>; 2], node: &Node) {
-    const ALARMS: [(&str, &str); 2] = [
-        (
-            "acl_denies_session",
-            "These clients are refused, as the ACL no longer allows a subscription, and their messages wait. \
-             Add a rule that allows it, or end the session by `emqx_ctl clients kick`",
-        ),
-        (
-            "acl_denies_messages",
-            "These clients are disconnected, as the ACL denies a message that they will send again. \
-             Add a rule that allows it, or set acl_deny_action = ignore to acknowledge and drop it",
-        ),
-    ];
-    let mut found = [Vec::new(), Vec::new()];
+    let mut found: [Vec<String>; 2] = Default::default();
     for (client, operation, topic) in node.cut_off_clients() {
         found[usize::from(operation.is_publish())].push(format!(
             "{} ({})",
@@ -59,12 +47,21 @@ fn check_cut_off(named: &mut [Vec<String>; 2], node: &Node) {
             topic.escape_debug()
         ));
     }
-    for (((alarm, text), found), named) in
-        ALARMS.into_iter().zip(found).zip(named).filter(|((_, new), old)| new != *old)
-    {
+    let [sessions, messages] = found.each_ref().map(|clients| clients.join(", "));
+    let of_sessions = format!(
+        "These clients are refused, as the ACL no longer allows a subscription, and their messages wait. \
+         Add a rule that allows it, or end the session by `emqx_ctl clients kick`: {sessions}"
+    );
+    let of_messages = format!(
+        "These clients are disconnected, as the ACL denies a message that they will send again. \
+         Add a rule that allows it, or set acl_deny_action = ignore to acknowledge and drop it: {messages}"
+    );
+    let alarms = [("acl_denies_session", of_sessions), ("acl_denies_messages", of_messages)];
+    for (((alarm, text), found), named) in alarms.into_iter().zip(found).zip(named) {
         match found.is_empty() {
+            _ if found == *named => {}
             true => node.alarms().deactivate(alarm),
-            false => node.alarms().update(alarm, json!({ "clients": found }), format!("{text}: {}", found.join(", "))),
+            false => node.alarms().update(alarm, json!({ "clients": found }), text),
         }
         *named = found;
     }
