@@ -475,7 +475,7 @@ mod tests {
             push(&mut queue, 65_538, 1, 9);
             assert!(handed(&mut queue, flow).into_iter().eq(1..=65_535));
             queue.remove_by_packet_id(2);
-            assert_eq!(handed(&mut queue, flow), []);
+            assert_eq!(handed(&mut queue, flow), [0u16; 0]);
             queue.remove_by_packet_id(1);
             assert_eq!(handed(&mut queue, flow), [1, 2]);
             queue.remove_by_packet_id(2);
@@ -566,7 +566,7 @@ mod tests {
             marks.sort_unstable();
             queue.remove_records(&marks);
             assert!(queue.iter(0).eq(rest.iter().copied()));
-            assert_eq!(queue.bytes(), rest.iter().map(QueueItem::bytes).sum());
+            assert_eq!(queue.bytes(), rest.iter().map(QueueItem::bytes).sum::<u64>());
         }
     }
 
