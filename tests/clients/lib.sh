@@ -2,7 +2,8 @@
 #
 # BROKERS="host:port host:port" names running brokers; both may be the same. Otherwise two nodes of the release are
 # started and joined, and stopped when the script ends. SETTINGS="key=value…" is added to their configuration.
-# NODE_COUNT=3 adds a third node, C. ADMIN_PASSWORD replaces the shipped password of the dashboard.
+# NODE_COUNT=3 adds a third node, C. ADMIN_PASSWORD replaces the password `public` of the dashboard. INTERNAL=1 adds a listener
+# without a zone on the next port.
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . tools/lib.sh
 no_emqx_variables
@@ -43,7 +44,7 @@ else
 		make_node "$nodes/$n" "$n$((ports + 5 - 4370))@127.0.0.1" node.cookie=cookie-of-the-tests node.dist_use_interface=127.0.0.1 \
 			listener.tcp.external="127.0.0.1:$ports" \
 			listener.ssl.external="127.0.0.1:$((ports + 2))" listener.ws.external="127.0.0.1:$((ports + 3))" \
-			listener.wss.external="127.0.0.1:$((ports + 4))" ${SETTINGS:-}
+			listener.wss.external="127.0.0.1:$((ports + 4))" ${INTERNAL:+listener.tcp.internal="127.0.0.1:$((ports + 1))"} ${SETTINGS:-}
 		set_key "$nodes/$n/etc/plugins/emqx_management.conf" management.listener.http "127.0.0.1:$((ports + 6))"
 		set_key "$nodes/$n/etc/plugins/emqx_dashboard.conf" dashboard.listener.http "127.0.0.1:$((ports + 7))"
 		[[ -z ${ADMIN_PASSWORD:-} ]] || set_key "$nodes/$n/etc/plugins/emqx_dashboard.conf" dashboard.default_user.password "$ADMIN_PASSWORD"

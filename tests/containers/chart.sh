@@ -1,12 +1,14 @@
 # The steps of an operator with the Helm chart. Sourced after lib.sh.
 . tests/containers/kubernetes.sh
 CHART=deploy/helm/emqx
+# The clients of these tests have no login.
+OPEN=(--set emqxConfig.EMQX_ALLOW_ANONYMOUS=true)
 
 # install_chart CHART OPTION...
 install_chart() {
 	step "helm install $*"
 	# Without a request, the pods get the least processor time of all processes.
-	helm install emqx "$@" --set resources.requests.cpu=300m >/dev/null
+	helm install emqx "$@" "${OPEN[@]}" --set resources.requests.cpu=300m >/dev/null
 	await_service
 }
 

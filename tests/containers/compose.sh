@@ -17,7 +17,12 @@ up() {
 	for n in 1 2 3; do patiently counts_running 3 docker-compose exec -T emqx$n; done
 }
 
+# set_variables VARIABLES : gives each node these variables, and admits the clients of this test, which have no login.
+set_variables() { { echo services:; printf "  emqx%s: {environment: [EMQX_ALLOW_ANONYMOUS=true, $1]}\n" 1 2 3; } >/run/variables.yaml; }
+COMPOSE_FILE+=:/run/variables.yaml
+
 step "as shipped: down and up"
+set_variables ""
 up
 begin_traffic "$addresses"
 docker-compose down
@@ -26,8 +31,7 @@ end_traffic
 docker-compose down --volumes
 
 step "with sessions in memory: new containers, one by one"
-{ echo services:; printf '  emqx%s: {environment: [EMQX_MQTT__SESSION_DURABILITY=memory]}\n' 1 2 3; } >/run/memory.yaml
-COMPOSE_FILE+=:/run/memory.yaml
+set_variables EMQX_MQTT__SESSION_DURABILITY=memory
 up
 begin_traffic "$addresses"
 for n in 1 2 3; do docker-compose up --detach --wait --force-recreate emqx$n; done

@@ -14,6 +14,7 @@ fi
 IMAGE_OPTION=--emqx5 sandbox
 start_kubernetes
 image=$(tar -xOf "$DIR"/new/*.tar manifest.json | jq -r '.[0].RepoTags[0]')
+OPEN=()
 install_chart "$DIR/chart" --set "image.repository=${image%:*},image.tag=${image##*:}" \
 	--set emqxConfig.EMQX_DASHBOARD__DEFAULT_PASSWORD=chart-secret1
 

@@ -6,7 +6,7 @@ set -euo pipefail
 . tests/containers/chart.sh
 sandbox ae205be7
 start_kubernetes
-values=(--set resources.requests.cpu=300m,emqxConfig.EMQX_MQTT__SESSION_GROUPS=12)
+values=("${OPEN[@]}" --set resources.requests.cpu=300m,emqxConfig.EMQX_MQTT__SESSION_GROUPS=12)
 install_chart "$DIR/old/$CHART" "${values[@]}"
 leave_messages "$service"
 begin_traffic "$service:1883"

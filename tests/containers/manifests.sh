@@ -7,7 +7,10 @@ set -euo pipefail
 sandbox
 start_kubernetes
 step "kubectl apply -k"
-kubectl apply -k deploy/kubernetes
+cp -R deploy/kubernetes "$DIR/manifests"
+# The clients of this test have no login.
+sed -i 's/^  EMQX_NAME: .*/&\n  EMQX_ALLOW_ANONYMOUS: "true"/' "$DIR/manifests/emqx.yaml"
+kubectl apply -k "$DIR/manifests"
 await_service
 begin_traffic "$service:1883"
 

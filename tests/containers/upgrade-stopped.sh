@@ -9,7 +9,7 @@ start_kubernetes
 install_chart "$DIR/old/$CHART"
 leave_retained
 scale 0
-helm upgrade emqx $CHART >/dev/null
+helm upgrade emqx $CHART "${OPEN[@]}" >/dev/null
 # The new default must not change the size, which is immutable.
 prints 8Gi volume_size
 scale 3

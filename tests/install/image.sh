@@ -12,8 +12,9 @@ cp release/etc/emqx.conf "$DIR/emqx.conf"
 set_key "$DIR/emqx.conf" listener.tcp.external 0.0.0.0:1884
 printf 'stop\n' | escript tests/install/emqx4.escript "$DIR/of-root/mnesia/emqx@172.17.0.2" >/dev/null
 printf '{emqx_%s, true}.\n' management retainer auth_mnesia >"$DIR/of-root/loaded_plugins"
-container plain s1 '{"hostname": "broker"}'
-container any-user s2 '{"user": "1000650000", "read_only": true, "tmpfs": ["/opt/emqx/data"], "volumes": ["empty:/opt/emqx/log:ro"]}'
+open='"environment": {"EMQX_ALLOW_ANONYMOUS": "true"}'
+container plain s1 '{"hostname": "broker", '"$open"'}'
+container any-user s2 '{"user": "1000650000", "read_only": true, "tmpfs": ["/opt/emqx/data"], "volumes": ["empty:/opt/emqx/log:ro"], '"$open"'}'
 container no-right s3 '{"volumes": ["of-root:/opt/emqx/data"]}'
 ends no-right 1 "User 1000 cannot write /opt/emqx/data, which belongs to user 0. Run \`chown -R 1000\` on the volume"
 container bad-setting s3 '{"environment": {"EMQX_LISTENER__TCP__EXTERNAL": "nowhere"}}'
@@ -63,6 +64,7 @@ service() {
 		import json, sys, yaml
 		_, name, file, *addresses = sys.argv
 		services = yaml.safe_load(open(file))["services"]
+		services[name]["environment"]["EMQX_ALLOW_ANONYMOUS"] = "true"
 		print(json.dumps(services[name] | {"extra_hosts": dict(zip(services, addresses))}))
 	T
 	)"

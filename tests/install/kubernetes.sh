@@ -32,6 +32,8 @@ helm lint --strict --quiet $chart
 helm template emqx $chart | diff -B deploy/kubernetes/emqx.yaml - || fail "run: helm template emqx $chart >deploy/kubernetes/emqx.yaml"
 "$tools/bin/kubectl" kustomize deploy/kubernetes >"$DIR/manifests.yaml"
 valid "$DIR/manifests.yaml"
+# The clients of this test have no login.
+sed -i 's/^  EMQX_NAME: .*/&\n  EMQX_ALLOW_ANONYMOUS: "true"/' "$DIR/manifests.yaml"
 
 echo "-- the values of a user of EMQ X 4.4"
 cat >"$DIR/values.yaml" <<'T'
@@ -288,7 +290,7 @@ keep two emqx-0 emqx-1 emqx-2
 echo "-- discovery by DNS, without volumes; a pod returns empty"
 crash emqx-0 emqx-1 emqx-2
 host=()
-helm template emqx $chart --set persistence.enabled=false,emqxConfig.EMQX_CLUSTER__DISCOVERY=dns >"$DIR/manifests.yaml"
+helm template emqx $chart --set persistence.enabled=false,emqxConfig.EMQX_CLUSTER__DISCOVERY=dns,emqxConfig.EMQX_ALLOW_ANONYMOUS=true >"$DIR/manifests.yaml"
 run emqx-0=s1 emqx-1=s2
 members emqx-0 emqx-1
 client pub emqx-0 -t state -r -m three

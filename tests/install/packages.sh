@@ -118,7 +118,7 @@ emqx_4_4() {
 apt() { inside apt-get -qq -o Dpkg::Use-Pty=0 "$@"; }
 serves() { says "Node '$1@127.0.0.1' 0.7.0 is started" inside emqx_ctl status; }
 # edit KEY VALUE : changes a setting of the host.
-edit() { inside sed -i "s|^$1 = .*|$1 = $2|" /etc/emqx/emqx.conf; }
+edit() { inside sed -i -e "\$a $1 = $2" -e "/^$1 = /d" /etc/emqx/emqx.conf; }
 by_tls() { # CA : a client connects with TLS.
 	inside cat "$1" >"$DIR/ca.pem"
 	on s1 mosquitto_pub -h localhost -p 8883 --cafile "$DIR/ca.pem" -t a -m b -q 1 || fail "no connection with TLS"

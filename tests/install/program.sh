@@ -4,7 +4,7 @@
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 lab 3
-export EMQX_NODE_COOKIE=cookie-of-the-lab
+export EMQX_NODE_COOKIE=cookie-of-the-lab EMQX_ALLOW_ANONYMOUS=true
 mkdir -p "$DIR"/{s1,s2,s3}
 name_of() { echo "emqx@$1.emqx.io"; }
 

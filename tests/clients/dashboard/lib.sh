@@ -7,6 +7,7 @@ if [[ -n ${PROXY:-} ]]; then
 	# The shipped password does not count behind a proxy.
 	export ADMIN_PASSWORD=behind-a-proxy-1
 fi
+INTERNAL=1
 [[ -z ${MOUNT:-} ]] || SETTINGS+=" zone.external.mountpoint=$MOUNT"
 . "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
 [[ -z ${BROKERS:-} ]] || { echo "it needs the dashboard of a node of its own"; exit 77; }

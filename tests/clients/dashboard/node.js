@@ -1,7 +1,7 @@
 // Listeners, alarms, settings, plugins and the list of paths.
 import assert from "node:assert/strict";
 import { createHmac } from "node:crypto";
-import { a, act, b, card, click, confirm, connect, dialog, fill, get, inChinese, loaded, mayConnect, mayPublish, MOUNT, open, page, PASSWORD, picture, row, shows, showsChinese, step, submit, until } from "./browser.js";
+import { a, act, b, card, click, confirm, connect, dialog, fill, get, inChinese, loaded, mayConnect, mayPublish, MOUNT, open, page, picture, row, shows, showsChinese, step, submit, until } from "./browser.js";
 
 await step("a listener is closed, opened and restarted, and its alarm is ended and cleared", async () => {
   const listener = row("mqtt:tcp:external", b.name);
@@ -31,20 +31,21 @@ await step("settings show the changed lines, pending edits and broken files", as
   await open("settings");
   await shows("The files have no edits that wait.", "zone.external.max_mqueue_len");
   // These are the lines of lib.sh and dashboard.sh.
-  const changed = `dashboard.listener.http listener.ssl.external listener.tcp.external listener.tcp.internal listener.ws.external
+  const changed = `acl_nomatch allow_anonymous dashboard.default_user.password management.default_application.secret
+    dashboard.listener.http listener.ssl.external listener.tcp.external listener.tcp.internal listener.ws.external
     listener.ws.external.mqtt_path listener.wss.external management.listener.http module.slow_subs.threshold
     mqtt.session_alone_after node.cookie node.dist_use_interface node.name zone.external.max_mqueue_bytes zone.external.max_mqueue_len`;
-  const optional = [MOUNT && "zone.external.mountpoint", PASSWORD !== "public" && "dashboard.default_user.password"].filter(Boolean);
+  const optional = MOUNT ? ["zone.external.mountpoint"] : [];
   assert.deepEqual(await card("Settings of all nodes").locator("td b").allTextContents(), [...changed.split(/\s+/), ...optional].sort());
   assert.doesNotMatch(await page.locator("main").innerText(), /`/);
   const before = b.read("etc/emqx.conf");
   try {
     const lines = "mqtt.max_packet_size = 2MB\nnode.cookie = hidden-1\nzone.new.max_inflight = 7\n";
-    b.write("etc/emqx.conf", `# Lines that move are no edits.\n${before.replace(/^cluster.autoclean.*/m, "")}${lines}`);
+    b.write("etc/emqx.conf", `# Lines that move are no edits.\n${before.replace(/^mqtt.session_alone_after.*/m, "")}${lines}`);
     await click("Refresh");
     await row("mqtt.max_packet_size", "1MB", "2MB", b.name, "when the files are reloaded").waitFor();
     await row("node.cookie", b.name, "when the node restarts").waitFor();
-    const pending = ["cluster.autoclean", "mqtt.max_packet_size", "node.cookie", "zone.new.max_inflight"];
+    const pending = ["mqtt.max_packet_size", "mqtt.session_alone_after", "node.cookie", "zone.new.max_inflight"];
     assert.deepEqual(await card("Pending edits").locator("td b").allTextContents(), pending);
     assert.doesNotMatch(await page.content(), /hidden-|cookie-of-the-tests/);
     await inChinese(() => showsChinese("settings", "离线或慢速客户端的队列长度上限"));

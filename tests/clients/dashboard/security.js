@@ -10,7 +10,7 @@ await step("the security report has each port with its causes, and each finding 
   await plain.getByText("anybody").waitFor();
   await plain.getByText("Details").click();
   await plain.getByText("allow_anonymous = true").waitFor();
-  await findings.getByText("set mqtt.session_owner = username").waitFor();
+  await findings.getByText(/set .*allow_anonymous/).first().waitFor();
   assert.equal(await ports.locator("tbody tr").count(), report.ports.length);
   assert.equal(await findings.locator("tbody tr").count(), report.findings.length);
   await looksRight("security");
