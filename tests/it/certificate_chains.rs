@@ -69,10 +69,11 @@ fn after_an_import_all_ports_need_a_chain_to_a_root() {
     };
     assert_eq!([are_answered(&node, &clients[0]), are_answered(&node, &clients[1])], [[true; 2], [false; 2]]);
 
-    // A file without the two settings keeps its meaning.
+    // Both checks can be switched off.
     node.stop();
     let conf = fs::read_to_string(node.conf()).unwrap();
-    fs::write(node.conf(), conf.replace("node.partial_chains", "#").replace("node.client_cert_purpose", "#")).unwrap();
+    fs::write(node.conf(), conf.replace("node.client_cert_purpose", "#")).unwrap();
+    node.set("node.partial_chains", "allow");
     assert_admitted(node.start(), &clients, [true; 3]);
     assert_eq!(are_answered(&node, &clients[1]), [true; 2]);
 }

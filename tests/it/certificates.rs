@@ -620,7 +620,7 @@ fn an_ocsp_response_is_stapled_to_the_certificate() {
 fn every_example_on_the_listeners_page_is_valid_and_has_an_effect() {
     let page = include_str!("../../docs/guide/listeners.md");
     let blocks: Vec<&str> = page.split("```conf\n").skip(1).filter_map(|part| part.split("```").next()).collect();
-    assert_eq!(blocks.len(), 8);
+    assert_eq!(blocks.len(), 9);
     for block in blocks {
         let node = Node::new();
         block.lines().for_each(|line| node.line(line));

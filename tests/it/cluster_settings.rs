@@ -291,7 +291,7 @@ fn a_new_list_of_plugins_warns_of_those_that_it_unloads() {
 #[test]
 fn a_change_names_mistakes_in_logins_without_their_secrets() {
     let node = started();
-    conf(&node, "set plugins.enabled=emqx_auth_jwt --dry-run").has("everybody can sign tokens").ok();
+    conf(&node, "set plugins.enabled=emqx_auth_jwt --dry-run").has("as it has no key").ok();
     conf(&node, "set auth_order=jtw --dry-run").has("auth_order has a name that is none of").ok();
     conf(&node, "set web.hook.url=http://127.0.0.1/?token=******").has("asterisks").fails();
     conf(&node, "set auth.jwt.secret:hidden==").has("a key consists of words").fails();

@@ -74,6 +74,7 @@ pub fn listener(node: &Node, settings: &[(&str, &str)]) {
 #[test]
 fn certificates_made_by_common_openssl_commands_are_accepted() {
     let mut node = Node::new();
+    node.set("node.weak_tls", "allow");
     let folder = authority(&node);
     let days = "-days 9 -sha256";
     // `openssl x509 -req` without extensions creates a version 1 certificate.
@@ -136,7 +137,8 @@ fn certificates_made_by_common_openssl_commands_are_accepted() {
     }
     assert!(said.contains("clientid: device") || said.contains("clientid=device"), "{said}");
     node.stop();
-    node.set("node.weak_tls", "deny");
+    // Without a line they are refused.
+    node.env("EMQX_NODE__WEAK_TLS", "");
     node.start();
     for library in LIBRARIES {
         let outcome = |name| {

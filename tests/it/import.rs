@@ -57,6 +57,23 @@ fn wrong_arguments_are_explained() {
 }
 
 #[test]
+fn the_copied_files_keep_the_weaker_tls_that_decides_who_may_connect() {
+    let (old, node) = (Node::new(), Node::new());
+    old.set("listener.ssl.external.verify", "verify_peer");
+    crate::plugins::configure(&old, "emqx_auth_http", "auth.http.auth_req.url = https://127.0.0.1:1/");
+    fs::write(old.root.join("data/loaded_plugins"), "{emqx_auth_http, true}.\n").expect("written");
+    let [etc, data] = ["etc", "data"].map(|dir| old.root.join(dir).display().to_string());
+    let said = node.emqx(&["import-4.4", "--yes", &etc, &data]);
+    for (file, line) in [
+        ("etc/emqx.conf", "node.weak_tls = allow"),
+        ("etc/plugins/emqx_auth_http.conf", "auth.http.ssl.verify = false"),
+    ] {
+        said.has(line);
+        assert!(fs::read_to_string(node.root.join(file)).expect("copied").contains(line), "{said:?}");
+    }
+}
+
+#[test]
 fn a_named_database_comes_with_the_files_of_its_data_directory() {
     let old = Node::new();
     old.set("acl_file", old.root.join("data/rules.conf").to_str().expect("text"));

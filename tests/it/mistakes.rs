@@ -36,6 +36,7 @@ fn a_plugin_that_opens_a_closed_node_says_so_everywhere() {
     assert_eq!(change(&node, "load", "emqx_stomp").err, "");
     set(&node, "stomp.allow_anonymous", "true");
     until("the alarm follows the settings", || has_alarm(&node, ALARM));
+    crate::plugins::configure(&node, "emqx_auth_jwt", "auth.jwt.secret = emqxsecret");
     change(&node, "load", "emqx_auth_jwt").has("everybody can sign tokens").ok();
 }
 

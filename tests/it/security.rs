@@ -98,6 +98,7 @@ fn a_change_that_listeners_do_not_follow_names_the_cause() {
     node.line("zone.external.allow_anonymous = true\nzone.external.bypass_auth_plugins = true");
     node.set("zone.external.acl_deny_action", "ignore");
     fs::write(node.root.join("etc/acl.conf"), "{allow, all}.\n").unwrap();
+    crate::plugins::configure(&node, "emqx_auth_jwt", "auth.jwt.secret = own");
     node.start();
     for (command, cause) in [
         (

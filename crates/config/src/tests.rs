@@ -156,7 +156,7 @@ fn the_shipped_file_is_short_and_opens_its_listeners() {
 fn an_empty_file_and_the_shipped_one_differ_only_in_the_listeners() {
     let installation = Installation::with(&shipped_file());
     let shipped = installation.settings(&[]);
-    for (key, _) in shipped.values.iter() {
+    for (key, ..) in shipped.values.iter_with_origins().filter(|(.., origin)| **origin != Origin::Default) {
         let parts = ["external", "zone", "keyfile", "certfile", "cacertfile"];
         let is_of_listener = key.starts_with("listener.") && parts.iter().any(|part| key.ends_with(part));
         assert!(key == "node.name" || is_of_listener, "{key}");

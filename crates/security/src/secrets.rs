@@ -21,6 +21,10 @@ pub(crate) fn findings(Setup { settings, public_accounts, .. }: Setup<'_>) -> Ve
 fn jwt_secret(settings: &Settings) -> Option<Finding> {
     let source = settings.back_ends.all.iter().find(|source| source.name == "jwt")?;
     let Ok(BackEndSettings::Jwt(jwt)) = source.settings() else { return None };
+    if !jwt.has_key() {
+        let remedy = "set auth.jwt.secret, auth.jwt.pubkey or auth.jwt.jwks";
+        return Some(Finding::new("unused_source", Vec::new(), "jwt is not in effect, as it has no key", remedy));
+    }
     Some(Finding::new("default_password", Vec::new(), jwt.exposure()?, "change auth.jwt.secret"))
 }
 

@@ -28,11 +28,11 @@ fn only_probable_mistakes_raise_alarms() {
         ("LOADED_PLUGINS=emqx_coap ALLOW_ANONYMOUS=true ZONE__EXTERNAL__ALLOW_ANONYMOUS=false", "emqx_coap"),
         (&stomp(""), ""),
         (&stomp("STOMP__ALLOW_ANONYMOUS=true"), "emqx_stomp"),
-        (&stomp("STOMP__ALLOW_ANONYMOUS=false"), "emqx_stomp"),
+        (&stomp("STOMP__ALLOW_ANONYMOUS=false"), ""),
+        (&stomp("STOMP__ALLOW_ANONYMOUS=auto STOMP__DEFAULT_USER__PASSCODE=guest"), ""),
+        (&stomp("STOMP__ALLOW_ANONYMOUS=false STOMP__DEFAULT_USER__PASSCODE=guest"), "emqx_stomp"),
         (&stomp("STOMP__ALLOW_ANONYMOUS=false STOMP__DEFAULT_USER__PASSCODE=p"), ""),
-        ("LOADED_PLUGINS=emqx_auth_jwt", "emqx_auth_jwt"),
-        ("LOADED_PLUGINS=emqx_auth_jwt AUTH__JWT__SECRET=own", ""),
-        ("LOADED_PLUGINS=emqx_auth_jwt AUTH__JWT__JWKS=http://127.0.0.1/keys", ""),
+        ("LOADED_PLUGINS=emqx_auth_jwt", ""),
         ("ALLOW_ANONYMOUS=false", ""),
         (&format!("{internal} ALLOW_ANONYMOUS=true"), ""),
         (internal, "internal_zone"),
@@ -46,6 +46,7 @@ fn only_probable_mistakes_raise_alarms() {
 fn each_remedy_ends_its_finding() {
     let acl = |rules: &str| format!("ACL__SOURCE__A__TYPE=file ACL__SOURCE__A__RULES={rules}");
     let closed = acl("{deny,all}.");
+    let unverified = "LOADED_PLUGINS=emqx_web_hook WEB__HOOK__URL=https://a WEB__HOOK__SSL__VERIFY=false";
     for (id, cause, remedy) in [
         ("anonymous", "ALLOW_ANONYMOUS=true", "ALLOW_ANONYMOUS=auto"),
         ("no_acl", "ENABLE_ACL=off", "ENABLE_ACL=on"),
@@ -57,7 +58,16 @@ fn each_remedy_ends_its_finding() {
         ("forged_address", "LISTENER__WS__EXTERNAL__PROXY_ADDRESS_HEADER=X-Real-IP", "NODE__TRUSTED_PROXIES=10.0.0.1"),
         ("unused_source", &format!("{closed} ACL__SOURCE__B__TYPE=built_in"), "ACL__SOURCE__B__POSITION=1"),
         ("session_owner", "MQTT__SESSION_OWNER=any", "MQTT__SESSION_OWNER=username"),
-        ("default_password", "", "DASHBOARD__DEFAULT_USER__PASSWORD=a MANAGEMENT__DEFAULT_APPLICATION__SECRET=b"),
+        ("default_password", "DASHBOARD__DEFAULT_USER__PASSWORD=public", "DASHBOARD__DEFAULT_USER__PASSWORD="),
+        (
+            "default_password",
+            "MANAGEMENT__DEFAULT_APPLICATION__SECRET=public",
+            "MANAGEMENT__DEFAULT_APPLICATION__SECRET=",
+        ),
+        ("default_password", "LOADED_PLUGINS=emqx_auth_jwt AUTH__JWT__SECRET=emqxsecret", "AUTH__JWT__SECRET=own"),
+        ("unverified_server", unverified, "WEB__HOOK__SSL__VERIFY="),
+        ("unverified_server", unverified, "WEB__HOOK__URL=http://a"),
+        ("unverified_server", unverified, "LOADED_PLUGINS=emqx_retainer"),
     ] {
         let is_found = |variables: &str| findings(variables).iter().any(|finding| finding.id == id);
         assert!(is_found(cause) && !is_found(&format!("{cause} {remedy}")), "{id}: {cause}");

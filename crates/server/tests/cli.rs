@@ -399,7 +399,7 @@ fn a_program_alone_in_a_directory_runs() {
     assert!(!root.join("etc").exists(), "only `init` writes the configuration");
     assert_eq!(run(&program, &["stop"]).0, 0);
 
-    assert!(run(&program, &["init"]).1.starts_with("Wrote 26 files to "));
+    assert!(run(&program, &["init"]).1.starts_with("Wrote 24 files to "));
     fs::write(root.join("etc/emqx.conf"), CONF).expect("a file can be written");
     let (code, out, _) = run(&program, &["init"]);
     assert!(

@@ -99,6 +99,15 @@ await step("a plugin is loaded, reloaded and unloaded, and a failure names its n
   assert.ok(client.connected);
 });
 
+await step("the dialog warns before a plugin lets strangers in", async () => {
+  a.write("etc/plugins/emqx_auth_jwt.conf", "auth.jwt.secret = emqxsecret\n");
+  await open("plugins");
+  await click("Load", row("emqx_auth_jwt"));
+  await dialog.getByText("everybody can sign tokens").waitFor();
+  await click("Cancel", dialog);
+  a.write("etc/plugins/emqx_auth_jwt.conf", "auth.jwt.secret = second\n");
+});
+
 await step("the dashboard outlives the reload of its own plugin", async () => {
   await open("plugins");
   await act("Reload", row("emqx_dashboard"));

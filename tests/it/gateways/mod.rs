@@ -27,11 +27,14 @@ pub fn dtls_address(node: &Node) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, node.port(7)))
 }
 
+const SN_EXAMPLES: &str = "mqtt.sn.username = mqtt_sn_user\nmqtt.sn.password = abc\n\
+    mqtt.sn.predefined.topic.1 = /predefined/topic/name/hello\nmqtt.sn.predefined.topic.2 = /predefined/topic/name/nice";
+
 /// Writes the shipped file of a plugin, with ports of this node, the example logins of EMQ X, and further lines.
 pub fn configure(node: &Node, plugin: &str, lines: &str) {
     let (plain, dtls) = (address(node), dtls_address(node));
     let ports = match plugin.trim_start_matches("emqx_") {
-        "sn" => format!("mqtt.sn.port = {plain}\nmqtt.sn.username = mqtt_sn_user\nmqtt.sn.password = abc"),
+        "sn" => format!("mqtt.sn.port = {plain}\n{SN_EXAMPLES}"),
         "stomp" => format!("stomp.listener = {plain}\nstomp.default_user.passcode = guest"),
         name => format!("{name}.bind.udp.1 = {plain}\n{name}.bind.dtls.1 = {dtls}"),
     };

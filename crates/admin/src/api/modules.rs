@@ -160,7 +160,7 @@ fn is_caused_by(finding: &Finding, plugin: &str) -> bool {
     let is_of_gateway = |kind: Kind| finding.ports.iter().any(|port| port.starts_with(kind.listener_prefix()));
     match finding.id.as_str() {
         "hidden_file" => plugin == auth::FILE_MODULE,
-        "jwt_secret" => plugin == "emqx_auth_jwt",
+        "default_password" => plugin == "emqx_auth_jwt" && finding.ports.is_empty(),
         "unused_source" => finding.text.split(' ').next() == plugin.rsplit('_').next(),
         id => {
             (finding.alarm.is_some() || id == "shared_login")

@@ -120,9 +120,9 @@ fn change_password(call: &mut CommandCall<'_>) -> Outcome {
 /// The password is in a private file. No request returns it.
 fn show_first_password(call: &mut CommandCall<'_>) -> Outcome {
     let Some(password) = read_first_password(call.api.data_dir()).filter(|_| !call.api.is_remote()) else {
-        let why = "this host has no such password: a setting or a command has chosen another one, or no node has started here";
-        let text = format!("Error: {why}. `{} admins password reset` makes a new one.\n", call.api.own_name());
-        return Err(Failure::message("no_first_password", why, text));
+        let why = "this host has no such password, as another one was chosen or no node has started here. \
+            `flockmq admins password reset` makes a new one";
+        return Err(Failure::message("no_first_password", why, format!("Error: {why}\n")));
     };
     call.print(&json!({"password": password}), format!("{password}\n"))
 }

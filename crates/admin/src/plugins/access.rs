@@ -3,6 +3,7 @@
 //! An unload ends no subscriptions, because a load often follows, and clients would not notice the loss of a subscription.
 
 use auth::Sources;
+use config::{BackEndSettings, BackEndSource};
 use net::tls::psk::PreSharedKeys;
 
 use super::{PluginChange, Plugins, PreparedChange};
@@ -12,10 +13,8 @@ use crate::state::Admin;
 pub(super) fn prepare_back_end<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
     let name = change.name.trim_start_matches("emqx_auth_");
     let own = change.after.back_ends.all.iter().filter(|source| source.name == name);
-    let has_no_key = |source: &config::BackEndSource| match source.settings() {
-        Ok(config::BackEndSettings::Jwt(jwt)) => jwt.secret.is_none() && jwt.pubkey.is_none() && jwt.jwks.is_none(),
-        _ => false,
-    };
+    // The first login source closes the cluster to local clients for good, so a useless one is not loaded.
+    let has_no_key = |it: &BackEndSource| matches!(it.settings(), Ok(BackEndSettings::Jwt(jwt)) if !jwt.has_key());
     if change.is_command && own.clone().any(has_no_key) {
         return Err("no token could log in: set auth.jwt.secret, auth.jwt.pubkey or auth.jwt.jwks".to_owned());
     }

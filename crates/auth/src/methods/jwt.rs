@@ -56,7 +56,7 @@ impl JwtVerifier {
             .as_ref()
             .map(|(url, interval)| KeySet::new(url, *interval, settings.jwks_timeout))
             .transpose()?;
-        if fixed.is_empty() && key_set.is_none() {
+        if !settings.has_key() {
             tracing::warn!("no token can log in: set auth.jwt.secret, auth.jwt.pubkey or auth.jwt.jwks");
         }
         Ok(JwtVerifier { settings: settings.clone(), fixed, key_set })

@@ -231,14 +231,15 @@ async fn directories_use_tls() {
     let with = |more: &str| back_end("emqx_auth_ldap", &format!("{}auth.ldap.ssl = true\n{more}", settings(port)));
     let user = client("ssha");
     let named = format!("{checked}auth.ldap.ssl.server_name_indication = localhost\n");
-    for lines in ["", &named, &format!("{named}auth.ldap.bind_as_user = true\n")] {
+    for lines in ["auth.ldap.ssl.verify = verify_none\n", &named, &format!("{named}auth.ldap.bind_as_user = true\n")] {
         assert_eq!(login(&*with(lines), &user, Some("1234")).await, "in", "{lines}");
     }
     let refused = login(&*with(&checked), &user, Some("1234")).await;
     assert!(refused.starts_with("fault") && refused.contains("NotValidForName"), "{refused}");
-    let other = named.replace("ca.pem", "self.pem");
-    let refused = login(&*with(&other), &user, Some("1234")).await;
-    assert!(refused.contains("certificate is refused"), "{refused}");
+    for lines in [named.replace("ca.pem", "self.pem"), String::new()] {
+        let refused = login(&*with(&lines), &user, Some("1234")).await;
+        assert!(refused.contains("certificate is refused"), "{refused}");
+    }
 
     // The directory wants a certificate.
     drop(directory);
@@ -246,8 +247,9 @@ async fn directories_use_tls() {
     std::fs::write(path("slapd.conf"), format!("TLSVerifyClient demand\n{configuration}")).unwrap();
     let _directory = server(dir.path(), "ldaps", port);
     let own = format!("auth.ldap.ssl.certfile = {}\nauth.ldap.ssl.keyfile = {}\n", path("server.pem"), path("key.pem"));
+    let own = named.clone() + &own;
     assert_eq!(login(&*with(&own), &user, Some("1234")).await, "in");
-    assert!(login(&*with(""), &user, Some("1234")).await.starts_with("fault"));
+    assert!(login(&*with(&named), &user, Some("1234")).await.starts_with("fault"));
 }
 
 #[tokio::test]

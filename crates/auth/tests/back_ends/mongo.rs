@@ -233,6 +233,8 @@ async fn accounts_and_tls_are_used() {
     server.restart(&format!("{tls} --tlsAllowConnectionsWithoutCertificates"));
 
     let base = format!("{SELECTORS}{ACCOUNT}auth.mongo.server = localhost:{}\nauth.mongo.ssl = on\n", server.port);
+    check_fault(&base, "verify = false").await;
+    let base = base + "auth.mongo.ssl.verify = false\n";
     let checked = format!("{base}auth.mongo.ssl.verify = true\nauth.mongo.ssl.cacertfile = {}\n", path("ca.pem"));
     let by_address = format!("{checked}auth.mongo.server = 127.0.0.1:{}\n", server.port);
     for lines in [

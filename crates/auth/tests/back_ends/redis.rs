@@ -154,21 +154,23 @@ async fn accounts_databases_and_tls_are_used() {
     };
     let u = client("u");
     assert_eq!(login(&*with(&tls("ca.pem")), &u, Some("p")).await, "in");
-    assert_eq!(login(&*with(&format!("{account}auth.redis.ssl = on\n")), &u, Some("p")).await, "in");
+    let lax = "auth.redis.ssl = on\nauth.redis.ssl.verify = false\n";
+    assert_eq!(login(&*with(&format!("{account}{lax}")), &u, Some("p")).await, "in");
+    let refused = login(&*with(&format!("{account}auth.redis.ssl = on\n")), &u, Some("p")).await;
+    assert!(refused.contains("cacertfile") && refused.contains("verify = false"), "{refused}");
     let refused = login(&*with(&tls("self.pem")), &u, Some("p")).await;
     assert!(refused.contains("certificate is refused"), "{refused}");
     let clear = login(&*with(account), &u, Some("p")).await;
     assert!(clear.starts_with("fault"), "{clear}");
     let wrong =
-        login(&*with("auth.redis.username = broker\nauth.redis.password = pw-x\nauth.redis.ssl = on\n"), &u, None)
-            .await;
+        login(&*with(&format!("auth.redis.username = broker\nauth.redis.password = pw-x\n{lax}")), &u, None).await;
     assert!(wrong.contains("WRONGPASS") && !wrong.contains("pw-x"), "{wrong}");
-    let none = login(&*with("auth.redis.ssl = on\n"), &u, Some("p")).await;
+    let none = login(&*with(lax), &u, Some("p")).await;
     assert!(none.contains("Authentication required"), "{none}");
 
     // The server wants a certificate.
     run(port, &["--user", "broker", "--pass", "secret", "CONFIG", "SET", "tls-auth-clients", "yes"]);
-    let encrypted = format!("{account}auth.redis.ssl = on\n");
+    let encrypted = format!("{account}{lax}");
     assert!(login(&*with(&encrypted), &u, Some("p")).await.starts_with("fault"));
     for group in ["auth.redis.ssl", "auth.redis"] {
         let own = format!("{group}.certfile = {}\n{group}.keyfile = {}\n", path("server.pem"), path("key.pem"));
@@ -221,8 +223,7 @@ fn settings_without_sense_stop_the_start() {
         let why = try_back_end("emqx_auth_redis", &format!("{COMMANDS}{lines}")).map(|_| ()).unwrap_err();
         assert!(why.contains(cause), "{lines}: {why}");
     }
-    let why = try_back_end("emqx_auth_redis", "").map(|_| ()).unwrap_err();
-    assert!(why.contains("auth.redis.password_hash"), "{why}");
+    assert!(try_back_end("emqx_auth_redis", "").is_ok(), "the defaults make sense");
 }
 
 #[tokio::test]

@@ -49,11 +49,12 @@ fn an_invalid_value_is_a_fault_of_its_gateway_only() {
 }
 
 #[test]
-fn the_acl_applies_without_a_zone_and_no_zone_admits_unknown_stomp_users() {
+fn the_acl_applies_without_a_zone_and_stomp_with_an_own_user_refuses_unknown_ones() {
     let zone = |plugin, line| gateway(plugin, line).listeners.remove(0).zone;
     let coap = zone("emqx_coap", "coap.bind.udp.1 = 7");
     assert!(coap.enable_acl && coap.enable_ban && coap.allow_anonymous == AnonymousPolicy::Allow);
-    let stomp = zone("emqx_stomp", "stomp.zone = external");
+    assert_eq!(zone("emqx_stomp", "stomp.allow_anonymous = auto").allow_anonymous, AnonymousPolicy::Allow);
+    let stomp = zone("emqx_stomp", "stomp.zone = external; stomp.default_user.passcode = own");
     assert!(stomp.allow_anonymous == AnonymousPolicy::Deny && !stomp.bypass_auth_plugins);
     assert_eq!(zone("emqx_sn", "").name, "external");
 }

@@ -679,6 +679,8 @@ export const reports = {
   "API application": "API 应用",
   "The {+account} `{name}` has the default password. It works for all programs of this host, also for a proxy that adds no header":
     "{+account} `{name}` 仍使用默认密码。本机的所有程序都能使用它，包括不添加转发头的代理",
+  "jwt is not in effect, as it has no key": "jwt 未生效，因为它没有密钥",
+  "set auth.jwt.secret, auth.jwt.pubkey or auth.jwt.jwks": "请设置 auth.jwt.secret、auth.jwt.pubkey 或 auth.jwt.jwks",
   "{file} is a test certificate": "{file} 是测试证书",
   "{key} is off, so anybody on the way to that server can pass for it": "{key} 已关闭，链路上的任何人都可以冒充该服务器",
   "remove that line, and name the server's authority in cacertfile": "请删除该行，并在 cacertfile 中指定服务器的 CA",

@@ -86,7 +86,7 @@ fn client_certificates_are_checked_against_the_same_authorities() {
          listener.ssl.port8883.cacertfile = etc/certs/imported/ca.crt
          listener.ssl.port8883.crlfile = etc/certs/imported/server.crt
          listener.ssl.port8883.tls_versions = tlsv1.3
-         node.weak_tls = deny",
+         node.weak_tls = -",
     );
     let bundle = [CERTIFICATE, &CERTIFICATE.replace("AAAA", "CCCC")].concat();
     assert_eq!(out.files["certs/imported/ca.crt"].bytes, bundle.as_bytes());

@@ -88,7 +88,7 @@ fn statements(node: &Node, db: &Server) {
          grant all on other.* to writer; set global time_zone = '+00:00', max_allowed_packet = 524288",
     );
     let run = |sql: &str| db.sql(&format!("use other;\n{sql}"));
-    let config = json!({"server": format!("127.0.0.1:{}", db.port), "database": "other", "username": "writer", "password": "secret", "ssl": true});
+    let config = json!({"server": format!("127.0.0.1:{}", db.port), "database": "other", "username": "writer", "password": "secret", "ssl": true, "verify": false});
     crate::sinks::refuses_login(node, "backend_mysql", &super::with(config.clone(), json!({"password": "wrong"})));
     let resource = Resource::new(node, "backend_mysql", "data_to_mysql", config);
     let cases = [

@@ -239,7 +239,8 @@ async fn tls_and_accounts_are_used() {
         )
     };
     let own = format!(
-        "auth.mysql.username = tls\nauth.mysql.ssl = on\nauth.mysql.ssl.certfile = {}\nauth.mysql.ssl.keyfile = {}\n",
+        "auth.mysql.username = tls\n{}auth.mysql.ssl.certfile = {}\nauth.mysql.ssl.keyfile = {}\n",
+        verified("cacertfile", "ca.pem"),
         server.path("server.pem"),
         server.path("key.pem")
     );
@@ -251,7 +252,8 @@ async fn tls_and_accounts_are_used() {
             verified("cacertfile", "ca.pem") + "auth.mysql.ssl.server_name_indication = db.example.org\n",
             "NotValidForName",
         ),
-        ("auth.mysql.ssl = on\n".into(), "in"),
+        ("auth.mysql.ssl = on\n".into(), "certificate is refused"),
+        ("auth.mysql.ssl = on\nauth.mysql.ssl.verify = false\n".into(), "in"),
         (format!("auth.mysql.server = 127.0.0.1:{}, localhost:{}\n", free_port(), server.port), "in"),
         (own, "in"),
         ("auth.mysql.username = tls\n".into(), "Access denied"),
@@ -301,7 +303,8 @@ async fn login_methods_of_mysql_work_with_and_without_tls() {
 
     // The certificates are those that the server has created. They do not have the name of its host.
     server.sql("alter user broker identified with caching_sha2_password by 'secret' require x509");
-    let (tls, data) = ("auth.mysql.password = secret\nauth.mysql.ssl = on\n", server.path("data"));
+    let (tls, data) =
+        ("auth.mysql.password = secret\nauth.mysql.ssl = on\nauth.mysql.ssl.verify = false\n", server.path("data"));
     let own = format!(
         "{tls}auth.mysql.ssl.certfile = {data}/client-cert.pem\nauth.mysql.ssl.keyfile = {data}/client-key.pem\n"
     );

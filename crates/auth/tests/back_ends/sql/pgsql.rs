@@ -178,7 +178,8 @@ async fn tls_and_accounts_are_used() {
             verified("on", "ssl", "ca.pem") + "auth.pgsql.ssl.server_name_indication = db.example.org\n",
             "NotValidForName",
         ),
-        ("auth.pgsql.ssl = on\n".into(), "in"),
+        ("auth.pgsql.ssl = on\n".into(), "certificate is refused"),
+        ("auth.pgsql.ssl = on\nauth.pgsql.ssl.verify = false\n".into(), "in"),
         (format!("auth.pgsql.server = 127.0.0.1:{}, localhost:{}\n", free_port(), server.port), "in"),
         ("auth.pgsql.password = pw-x\n".into(), "password authentication failed"),
         ("auth.pgsql.database = missing\n".into(), "\"missing\" does not exist"),
@@ -199,13 +200,12 @@ async fn tls_and_accounts_are_used() {
     let answer = async |lines: &str| {
         login(&*back_end(PLUGIN, &format!("{AUTH}{}{lines}", settings(server.port))), &u, Some("p")).await
     };
+    let lax = "auth.pgsql.ssl = on\nauth.pgsql.ssl.verify = false\n";
     for group in ["ssl", "ssl_opts"] {
-        let lines = format!(
-            "auth.pgsql.ssl = on\nauth.pgsql.{group}.certfile = {certificate}\nauth.pgsql.{group}.keyfile = {key}\n"
-        );
+        let lines = format!("{lax}auth.pgsql.{group}.certfile = {certificate}\nauth.pgsql.{group}.keyfile = {key}\n");
         assert_eq!(answer(&lines).await, "in", "{group}");
     }
-    let refused = answer("auth.pgsql.ssl = on\n").await;
+    let refused = answer(lax).await;
     assert!(refused.contains("certificate"), "{refused}");
     let refused = answer("").await;
     assert!(refused.contains("no encryption"), "{refused}");

@@ -208,6 +208,8 @@ async fn certificates_are_checked_if_the_settings_say_so() {
     );
     let _nginx = nginx::start(path, port, &server);
     let lines = format!("auth.http.auth_req.url = https://127.0.0.1:{port}/\n");
+    assert!(login(&*open(path, &lines)).await.unwrap_err().reason().contains("certificate is refused"));
+    let lines = lines + "auth.http.ssl.verify = false\n";
     let answer = login(&*open(path, &lines)).await;
     assert_eq!(answer, Ok(LoginAnswer::Deny(Denial::BadUserNameOrPassword)), "nginx says 400");
     let own = "auth.http.ssl.certfile = ca.pem\nauth.http.ssl.keyfile = key.pem\n";

@@ -44,6 +44,11 @@ settings! {
 }
 
 impl JwtBackEnd {
+    /// False if no token can be verified.
+    pub fn has_key(&self) -> bool {
+        self.secret.is_some() || self.pubkey.is_some() || self.jwks.is_some()
+    }
+
     /// True if the secret is that of EMQ X, which everybody knows.
     pub fn has_shipped_secret(&self) -> bool {
         self.secret.as_ref().is_some_and(|secret| secret.reveal() == "emqxsecret")
