@@ -114,5 +114,21 @@ impl ClusterId {
     }
 }
 
+/// The secret of a cluster: the time at which it was made, and 32 random bytes. So the older of two secrets is the smaller one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Secret(pub [u8; 40]);
+
+impl Secret {
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        bytes.try_into().ok().map(Self)
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("******")
+    }
+}
+
 /// Identifies one process of a node. The number increases at each start.
 pub type Incarnation = u64;

@@ -79,7 +79,19 @@ impl Machine {
         }
     }
 
-    pub(super) fn refuse_join(&mut self, joiner: NodeId, cause: Cause) {
+    /// Handles a guest that asks to join. Its link may be older than its right, and the next one of its own decides.
+    pub(super) fn turn_guest_away(&mut self, id: NodeId, fx: &mut dyn Effects) {
+        let Some(peer) = self.peers.get(&id) else { return };
+        if peer.link.is_some_and(|link| link.dialled_by == id) && !self.is_invited(&peer.name) {
+            fx.report_event(Event::NotInvited(peer.name.clone()));
+            self.refuse_join(id, Cause::NotInvited);
+            self.flush(fx);
+        }
+        self.close_link(id, fx);
+        self.forget_if_unrelated(id);
+    }
+
+    fn refuse_join(&mut self, joiner: NodeId, cause: Cause) {
         // If the lane is full, the joiner's time limit ends the join.
         let _ = self.send(joiner, frame::JOIN_REFUSE, &[cause as u8]);
     }

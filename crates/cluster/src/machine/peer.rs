@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::flapping::FlapDetector;
-use super::secret::Secret;
 use crate::bus::handshake;
 use crate::bus::lane::{Lane, LaneLimits};
 use crate::effects::{DownReason, LinkId, MapId};
-use crate::id::{ClusterId, Incarnation, NodeId};
+use crate::id::{ClusterId, Incarnation, NodeId, Secret};
 use crate::name::NodeName;
 use crate::replica::MapTransfer;
 use crate::table::{PeerCursor, TableCopy};

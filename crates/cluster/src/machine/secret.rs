@@ -1,32 +1,15 @@
 //! The secret of a cluster, which stands in for a cookie (ADR 0159). A new cluster makes it at once, and a cluster of release 0.6
 //! at the end of its upgrade. It travels with the member set, to members only, and only over encrypted links.
 
-use std::fmt;
-
 use sha2::{Digest as _, Sha256};
 
 use super::*;
+use crate::id::Secret;
 
 /// Milliseconds for which a member must be absent before the others make the secret without it. A restart is shorter.
 const ABSENCE_MIN: u64 = 30_000;
 /// Milliseconds for which a member that autoclean has removed counts as the other side of a split.
 const SPLIT_MAX: u64 = 24 * 3_600 * 1_000;
-
-/// The time at which the secret was made, and 32 random bytes. So the older of two secrets is the smaller one.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Secret(pub [u8; 40]);
-
-impl Secret {
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
-        bytes.try_into().ok().map(Self)
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("******")
-    }
-}
 
 impl Machine {
     /// The secret of the cluster; `None` until a cluster of release 0.6 is upgraded. It changes only with [`Event::Identity`] and
@@ -55,7 +38,8 @@ impl Machine {
             m.state == State::Member || (m.state == State::Cleaned && now.unix.saturating_sub(m.since) < SPLIT_MAX)
         };
         let others = self.local.members.all().filter(counts).map(|m| m.id).filter(|id| *id != own);
-        let (running, absent): (Vec<_>, Vec<_>) = others.partition(|id| self.is_running(*id));
+        let (running, absent): (Vec<_>, Vec<_>) =
+            others.partition(|id| self.peers.get(id).is_some_and(|peer| peer.running));
         let is_ready = |id: &NodeId| *id > own && self.peers.get(id).is_some_and(|peer| peer.has_told_secret);
         let lost_at = |id: &NodeId| self.peers.get(id).map_or(self.started_at, |peer| peer.lost_at);
         let is_gone = |id: &NodeId| now.at.saturating_sub(lost_at(id)) >= ABSENCE_MIN;

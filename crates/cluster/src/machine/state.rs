@@ -6,8 +6,7 @@ use std::fmt;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::secret::Secret;
-use crate::id::{ClusterId, Incarnation, NodeId};
+use crate::id::{ClusterId, Incarnation, NodeId, Secret};
 use crate::member::{Member, Members, State};
 use crate::name::NodeName;
 use crate::now::Now;

@@ -87,14 +87,14 @@ impl Machine {
         self.local.members.all().filter(|m| m.name == *name).max_by_key(|m| (m.state == State::Member, m.stamp))
     }
 
-    fn is_invited(&self, name: &NodeName) -> bool {
+    pub(super) fn is_invited(&self, name: &NodeName) -> bool {
         let is_unused = |stamp: Stamp| self.last_record_of(name).is_none_or(|m| m.stamp < stamp);
         self.local.invitations.get(name).is_some_and(|stamp| self.is_current(*stamp) && is_unused(*stamp))
     }
 
     fn may_replace_member(&self) -> bool {
         let is_new = self.cluster_created_at.is_some_and(|at| self.now.at < at + NEW_FOR);
-        (is_new && !self.local.is_known_to_others()) || self.replaced_member().is_some()
+        (is_new && !self.local.is_known_to_others()) || self.local.replaced_member.is_some()
     }
 
     pub(super) fn is_guest(&self, id: NodeId) -> bool {
@@ -106,18 +106,6 @@ impl Machine {
         matches!(kind, frame::JOIN_GRANT | frame::JOIN_REFUSE | frame::JOINED)
             || matches!(kind, frame::LEAVE_NOTICE | frame::LEAVE_NOTICE_ACK)
             || (kind == frame::MEMBER_LIST && self.may_replace_member())
-    }
-
-    /// Handles a guest that asks to join. Its link may be older than its right, and the next one of its own decides.
-    pub(super) fn turn_guest_away(&mut self, id: NodeId, fx: &mut dyn Effects) {
-        let Some(peer) = self.peers.get(&id) else { return };
-        if peer.link.is_some_and(|link| link.dialled_by == id) && !self.is_invited(&peer.name) {
-            fx.report_event(Event::NotInvited(peer.name.clone()));
-            self.refuse_join(id, Cause::NotInvited);
-            self.flush(fx);
-        }
-        self.close_link(id, fx);
-        self.forget_if_unrelated(id);
     }
 
     pub(super) fn invite(&mut self, name: NodeName) -> Outcome {
@@ -150,7 +138,7 @@ impl Machine {
 
     /// Appends the secret and the invitations to a member set, if the receiver may have them.
     pub(super) fn encode_trust(&self, to: NodeId, out: &mut Vec<u8>) {
-        if self.is_cluster_peer(to) && self.peers.get(&to).is_some_and(|peer| peer.encrypts) {
+        if self.local.members.is_member(to) && self.peers.get(&to).is_some_and(|peer| peer.encrypts && !peer.is_guest) {
             put(out, 5, self.secret().unwrap_or_default());
             self.local.encode_invitations(6, out);
         }

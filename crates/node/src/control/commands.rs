@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use cluster::bus::handshake::Peer;
 use cluster::member::{Member, State};
-use cluster::{Cause, CommandId, Digest, NodeName};
+use cluster::{Admission, Cause, Circumstances, CommandId, Digest, NodeName};
 
 use super::Control;
 use super::message::{AlarmCommand, ControlCommand};
-use super::wire_ids::{CLIENTS, EXCLUSIVE, GROUPS, PERSISTENT_GROUPS, REQUEST_API, ROUTES};
+use super::wire_ids::{ACCESS, CLIENTS, EXCLUSIVE, GROUPS, PERSISTENT_GROUPS, REQUEST_API, ROUTES};
 use crate::alarms::Alarms;
 use crate::shard::message::send_reply;
 use crate::status::ClusterStatus;
@@ -84,6 +85,17 @@ impl Control {
             }
             ControlCommand::Records(command) => self.execute_record_command(command),
             ControlCommand::Alarms(command) => execute_alarm_command(&mut self.alarms, command),
+        }
+    }
+
+    fn admission_of(&self, peer: &Peer, is_near: bool) -> Admission {
+        // A joining node does not know yet whether its new cluster has a login.
+        let is_joining = self.machine.node.awaits_map(ACCESS);
+        let is_closed = is_joining || self.shared.access_control.lists().is_closed(auth::Latch::Joins);
+        let listing = self.io().discovery.listing_of(&peer.name);
+        match self.machine.node.admission_of(peer, Circumstances { is_near, is_closed, listing }) {
+            Admission::AsGuest | Admission::Refused(_) if is_joining => Admission::Refused(Cause::JoinInProgress),
+            admission => admission,
         }
     }
 

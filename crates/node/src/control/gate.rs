@@ -5,12 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::bus::handshake::{ConnectionPurpose, Peer, Trust};
-use cluster::{Admission, Cause, Circumstances, NodeName};
+use cluster::{Admission, Cause, NodeName};
 use discovery::DiscoveryHandle;
 
-use super::Control;
 use super::message::{ControlCommand, ControlHandle};
-use super::wire_ids::ACCESS;
 
 /// Time in which discovery usually has a new answer. A peer waits a second for the end of its probe.
 const REFRESH_TIME: Duration = Duration::from_millis(300);
@@ -72,19 +70,6 @@ impl Gate {
         let (peer, is_near) = (Box::new(peer.clone()), net::interfaces::is_near(address));
         let answer = self.control.ask(|reply| ControlCommand::Admission { peer, is_near, reply });
         answer.await.unwrap_or(Admission::Refused(Cause::Closed))
-    }
-}
-
-impl Control {
-    pub(super) fn admission_of(&self, peer: &Peer, is_near: bool) -> Admission {
-        // A joining node does not know yet whether its new cluster has a login.
-        let is_joining = self.machine.node.awaits_map(ACCESS);
-        let is_closed = is_joining || self.shared.access_control.lists().is_closed(auth::Latch::Joins);
-        let listing = self.io().discovery.listing_of(&peer.name);
-        match self.machine.node.admission_of(peer, Circumstances { is_near, is_closed, listing }) {
-            Admission::AsGuest | Admission::Refused(_) if is_joining => Admission::Refused(Cause::JoinInProgress),
-            admission => admission,
-        }
     }
 }
 
