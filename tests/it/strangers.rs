@@ -109,3 +109,24 @@ fn an_import_whose_settings_fail_imports_nothing() {
     new.start().ctl(&["data", "import", file.to_str().unwrap()]).has("nothing is imported").has("plant.pem").fails();
     assert_eq!(new.ctl(&["users", "list"]).ok(), "");
 }
+
+#[test]
+fn a_restored_node_is_as_closed_as_the_exported_one() {
+    let restore = |old: &Node| {
+        let file = old.root.join("data/backup").join(old.json(&["data", "export"])["filename"].as_str().unwrap());
+        let new = shipped();
+        new.ctl(&["data", "import", file.to_str().unwrap()]).ok();
+        new
+    };
+    let old = shipped();
+    let new = restore(&old);
+    assert!(admits_stranger(&new));
+    new.flockmq(&["security"]).has("else ALLOW").ok();
+    old.ctl(&["users", "add", "ann", "secret"]).ok();
+    old.ctl(&["acl", "add", "username", "ann", "plant/#", "pubsub", "allow"]).ok();
+    old.ctl(&["acl", "del", "username", "ann", "plant/#"]).ok();
+    old.ctl(&["users", "del", "ann"]).ok();
+    let new = restore(&old);
+    assert!(!admits_stranger(&new));
+    assert!(!new.flockmq(&["security"]).ok().contains("else ALLOW"));
+}

@@ -181,6 +181,8 @@ impl ImportedData {
         self.declared = declared.map_err(|_| unreadable("declared1".into()))?.unwrap_or_default();
         let schemas = serde_json::from_value::<Option<_>>(own["schemas1"].clone());
         self.schemas = schemas.map_err(|_| unreadable("schemas1".into()))?.unwrap_or_default();
+        let latches = serde_json::from_value::<Option<_>>(own["latches1"].clone());
+        self.latches = latches.map_err(|_| unreadable("latches1".into()))?.unwrap_or_default();
         let deleted = serde_json::from_value::<Option<_>>(own[DELETED_TENANTS].clone());
         self.deleted_tenants = deleted.map_err(|_| unreadable(DELETED_TENANTS.into()))?.unwrap_or_default();
         for (list, parse) in [

@@ -60,6 +60,8 @@ pub struct ImportedData {
     pub setting_files: BTreeMap<String, String>,
     /// The records that say which set of `flockmq apply` owns which entries, by their ids.
     pub applied_sets: BTreeMap<String, serde_json::Value>,
+    /// The names of the closed [latches](auth::Latch).
+    pub latches: Vec<String>,
     /// The definitions of streams and queues, by their kind, a space and their qualified name.
     pub declared: BTreeMap<String, serde_json::Value>,
     /// The schemas of payloads, by their qualified names.

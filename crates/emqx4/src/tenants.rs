@@ -97,6 +97,7 @@ impl ImportedData {
         self.more_records
             .retain(|it| is_wanted(TenantRecord::parse(&it.key, &it.value).map(|(name, _)| name).as_deref()));
         self.declared.retain(|id, _| is_wanted(id.split_once(' ').and_then(|(_, name)| mqtt::tenant::of(name))));
+        self.latches.retain(|name| is_wanted(name.strip_prefix("acl/")));
         self.schemas.retain(|name, _| is_wanted(mqtt::tenant::of(name)));
         self.retained.retain(|message| is_wanted(mqtt::tenant::of(message.view().topic)));
     }

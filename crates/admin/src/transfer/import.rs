@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use auth::Latch;
 use auth::passwords::LegacyHash;
 use config::text_file;
 use emqx4::{ExportError, ImportedData, Record};
@@ -12,7 +13,7 @@ use emqx5::data::archive::{self, Archive, Backup};
 use mqtt::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::{Accounts, BATCH, Failure, TenantChoice, Transfer};
 use crate::rule_engine::import::RuleImport;
@@ -122,6 +123,9 @@ impl Transfer {
             data.more_records.retain(|record| !record.is_account());
             data.others.entry("accounts".to_owned()).or_default().insert("an API key cannot import them".to_owned());
         }
+        // An interrupted import must leave nothing open.
+        let latches = data.latches.iter().filter_map(|name| Latch::parse(name));
+        self.write_records(latches.map(|latch| Record::new("", latch.key(), json!({}))), &mut done)?;
         self.write_records(data.records(LegacyHash::from_settings(&settings)), &mut done)?;
         let ImportedData { retained, others, invalid, .. } = data;
         let refused = self.import_retained(retained, &mut done)?;

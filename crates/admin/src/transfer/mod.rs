@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::TenantRecord;
+use auth::{Latch, TenantRecord};
 use config::foreign_file::{self, ExpectedFormat};
 use emqx4::{ExportWriter, ExportedTenants};
 use emqx5::data::archive::{self, Archive};
@@ -141,8 +141,10 @@ impl Transfer {
     pub fn export_tenant(&self, tenant: &str) -> Result<Export, Failure> {
         self.run_exclusively("export", || {
             let (snapshot, (name, at)) = (self.snapshot()?, self.exports.new_name(now_secs()));
-            let is_own =
-                |(key, value): &(&[u8], &[u8])| TenantRecord::parse(key, value).is_some_and(|(it, _)| it == tenant);
+            let latch = Latch::Acl(Some(tenant)).key();
+            let is_own = |(key, value): &(&[u8], &[u8])| {
+                *key == latch || TenantRecord::parse(key, value).is_some_and(|(it, _)| it == tenant)
+            };
             let (lists, tenants) = ExportedTenants::split(snapshot.entries().filter(is_own));
             let (prefix, mut last) = (mqtt::tenant::qualify(tenant, ""), None);
             let messages = || loop {

@@ -21,17 +21,20 @@ pub enum Latch<'a> {
 }
 
 impl<'a> Latch<'a> {
-    pub fn key(self) -> Vec<u8> {
-        let name = match self {
-            Latch::Logins => "logins",
-            Latch::Joins => "joins",
-            Latch::Acl(None) => "acl",
-            Latch::Acl(Some(tenant)) => &format!("acl/{tenant}"),
-        };
-        record_key(LATCH, Kind::All, name)
+    pub fn name(self) -> String {
+        match self {
+            Latch::Logins => "logins".into(),
+            Latch::Joins => "joins".into(),
+            Latch::Acl(None) => "acl".into(),
+            Latch::Acl(Some(tenant)) => format!("acl/{tenant}"),
+        }
     }
 
-    pub(super) fn parse(name: &'a str) -> Option<Latch<'a>> {
+    pub fn key(self) -> Vec<u8> {
+        record_key(LATCH, Kind::All, &self.name())
+    }
+
+    pub fn parse(name: &'a str) -> Option<Latch<'a>> {
         match name {
             "logins" => Some(Latch::Logins),
             "joins" => Some(Latch::Joins),
@@ -114,11 +117,14 @@ impl Lists {
         self.latches.unstored > 0
     }
 
+    pub fn closed_latches(&self) -> impl Iterator<Item = Latch<'_>> {
+        let of_tenants = self.tenants_with_closed_acl().map(|tenant| Latch::Acl(Some(tenant)));
+        [Latch::Logins, Latch::Joins, Latch::Acl(None)].into_iter().chain(of_tenants).filter(|it| self.is_closed(*it))
+    }
+
     /// Returns the closed latches that still need their record.
     pub fn unstored_latches(&self) -> impl Iterator<Item = Latch<'_>> {
-        let of_tenants = self.latches.acl_of_tenants.keys().map(|tenant| Latch::Acl(Some(tenant)));
-        let all = [Latch::Logins, Latch::Joins, Latch::Acl(None)].into_iter().chain(of_tenants);
-        all.filter(|latch| self.latches.state(*latch) == State::Closed)
+        self.closed_latches().filter(|latch| self.latches.state(*latch) == State::Closed)
     }
 }
 
