@@ -191,14 +191,18 @@ fn a_back_end_ends_no_subscription_of_which_an_earlier_release_has_not_stored_th
         configure(node, "emqx_auth_http", &lines);
         change(node, "load", "emqx_auth_http").ok();
         // Its address differs from the stored one, so the back end is asked about the session of each release.
-        let mut device = node.connect("device").expiry(600).open();
-        assert_eq!(device.subscribe_code("new", 1, vec![]), NOT_AUTHORIZED);
-        let outcome = if release < "0.5" { "a subscription from release 0.4 stays" } else { "a subscription ends" };
-        until(outcome, || node.console().contains(outcome));
-        if release < "0.5" {
-            keeper(node, "welcome").open().publish("t", "5", 1);
-            assert_eq!(device.lines_until("5"), ["t 1", "t 2", "t 3", "t 4"], "{release}");
+        let device = || node.connect("device").expiry(600);
+        if release >= "0.5" {
+            assert_eq!(device().refused(), NOT_AUTHORIZED, "{release}");
+            change(node, "unload", "emqx_auth_http").ok();
+            keeper(node, "publisher").open().publish("t", "5", 1);
+            return assert_eq!(device().open().lines_until("5"), ["t 1", "t 2", "t 3", "t 4"], "{release}");
         }
+        let mut device = device().open();
+        assert_eq!(device.subscribe_code("new", 1, vec![]), NOT_AUTHORIZED);
+        node.logs("a subscription from release 0.4 stays");
+        keeper(node, "welcome").open().publish("t", "5", 1);
+        assert_eq!(device.lines_until("5"), ["t 1", "t 2", "t 3", "t 4"], "{release}");
         change(node, "unload", "emqx_auth_http").ok();
     });
 }

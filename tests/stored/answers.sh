@@ -20,7 +20,7 @@ ask() {
 }
 
 for h in s1 s2; do
-	node $h emqx@$h.emqx.io acl_cache_ttl=1h allow_anonymous=true acl_nomatch=allow listener.tcp.internal=127.0.0.1:11883
+	node $h emqx@$h.emqx.io acl_cache_ttl=1h alarm.size_limit=900 allow_anonymous=true acl_nomatch=allow listener.tcp.internal=127.0.0.1:11883
 	echo '{emqx_mod_acl_internal, true}. {emqx_mod_delayed, true}.' >"$DIR/$h/data/loaded_modules"
 done
 plugins=$DIR/s1/etc/plugins

@@ -21,8 +21,8 @@ cp --remove-destination "$new/bin/emqx" "$DIR/s1/bin/"
 set_clock $(($(date +%s) + 15 * 86400))
 start_all s1 s2
 # Each node looks for old tombstones once a second, and the old one forgets this one.
-began=$SECONDS
-until_ok 30 eval '((SECONDS > began + 3))'
+purged_at=$((SECONDS + 4))
+until_ok 30 eval '((SECONDS >= purged_at))'
 start_all s3
 check_members s1 s2 s3
 for h in s3 s2 s1; do comes_to kept ctl $h users list; done

@@ -16,13 +16,14 @@ fn a_user_of_an_unknown_tenant_is_refused_also_before_the_first_tenant() {
     }
     for (request, body) in [
         ("POST /api/v4/auth_username", user.clone()),
-        ("POST /api/v4/auth_username", json!([user])),
         ("POST /api/v4/auth_import", json!({"content": json!([user]).to_string()})),
         ("POST /api/v4/auth_import", json!({"tenant": "acme", "content": "user_id,password\na,x"})),
     ] {
         let answer = platform(node, request, &body.to_string());
         assert!(answer.to_string().contains("there is no tenant acme"), "{request} {body}: {answer}");
     }
+    let batch = platform(node, "POST /api/v4/auth_username", &json!([user]).to_string());
+    assert_eq!(batch["data"]["joe"], "{error,bad_parameter}");
     assert_eq!(ctl(node, "users list").ok(), "");
     add_tenant(node, "acme");
     assert_eq!(platform(node, "POST /api/v4/auth_username", &user.to_string()), json!({"code": 0}));

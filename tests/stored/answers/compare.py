@@ -30,7 +30,7 @@ NODES = {"SELF": "emqx@s1.emqx.io", "OTHER": "emqx@s2.emqx.io"}
 LOGIN = base64.b64encode(b"admin:secret-of-the-lab").decode()
 LETTERS = {str: "s", int: "n", float: "n", bool: "b", dict: "o", list: "a", type(None): "?"}
 # Objects and lists whose content depends on the moment, or that other tests compare.
-OPAQUE = re.compile(r"\.(details|digests|problems|clock_skew_ms|log_size|largest_queues|series\.\w+|paths|components)$")
+OPAQUE = re.compile(r"\.(details|digests|problems|clock_skew_ms|log_size|largest_queues|series\.\w+|shutdown_count|paths|components)$")
 # Fields that only some moments have.
 FLEETING = {"untold_nodes", "oldest_queue"}
 # Seconds for which a request is repeated while its answer lacks something: in the test, and in a recording.

@@ -22,6 +22,7 @@ fn an_old_log_serves_once_its_version_is_raised_and_a_stopped_old_member_does_no
     }
     nodes.start_together(&[0, 1]);
     nodes.until("two nodes serve", || nodes[..2].iter().all(|node| !node.replica().is_waiting));
+    nodes[..2].iter().for_each(Node::is_ready);
     absent(&nodes[0], "device", "t", 1);
     publish(&nodes[1], 1..=3);
     nodes[2].start();
