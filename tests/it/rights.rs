@@ -142,6 +142,16 @@ fn only_rules_allow_from_the_first_allowing_rule_on_and_for_good() {
 }
 
 #[test]
+fn the_shipped_rules_keep_only_sys_to_this_host() {
+    let node = with_users("listener.tcp.external.proxy_protocol = on");
+    for (address, is_local) in [("192.0.2.7", false), ("127.0.0.1", true)] {
+        let mut ann = device(&node, "ann", "ann").proxied_for(address).open();
+        assert!(may_publish(&mut ann, "any") && may_publish(&mut ann, "$foo/x") && may_subscribe(&mut ann, "#"));
+        assert_eq!([may_publish(&mut ann, "$SYS/a"), may_subscribe(&mut ann, "$SYS/#")], [is_local; 2]);
+    }
+}
+
+#[test]
 fn the_report_knows_that_a_denial_of_all_leaves_the_topics_with_a_dollar() {
     let node = with_users("");
     ctl(&node, "acl add _all # pubsub deny").ok();

@@ -53,7 +53,7 @@ impl Permissions {
         }
         let verdict = client
             .verdicts
-            .use_again(operation)
+            .use_again(operation, topic)
             .unwrap_or_else(|| self.check_topic(client, operation, topic, now, stats));
         match verdict {
             Verdict::Allow => stats.client_acl_allow += 1,
@@ -103,7 +103,7 @@ impl Permissions {
         now: Now,
         stats: &mut Stats,
     ) -> Verdict {
-        if let Some(verdict) = client.verdicts.use_first(operation) {
+        if let Some(verdict) = client.verdicts.use_first(operation, topic) {
             if client.grant().is_some_and(|grant| grant.is_superuser) {
                 stats.client_acl_superuser += 1;
             } else {
@@ -147,7 +147,7 @@ impl Permissions {
         topic: &str,
         now: Now,
     ) -> bool {
-        let (Some(verdict), Some(rules)) = (client.verdicts.for_operation(operation), self.cache) else {
+        let (Some(verdict), Some(rules)) = (client.verdicts.for_topic(operation, topic), self.cache) else {
             return false;
         };
         if is_never_cached(client, topic) {
@@ -189,7 +189,7 @@ impl Permissions {
             cache.back_end_answer(operation, topic).is_some() || cache.find(operation, topic, now).is_some()
         };
         !client.zone.enable_acl
-            || client.verdicts.for_operation(operation).is_some()
+            || client.verdicts.for_topic(operation, topic).is_some()
             || client.acl_cache.as_deref().is_some_and(is_known)
     }
 

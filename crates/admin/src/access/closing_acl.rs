@@ -59,6 +59,7 @@ impl OpenAcl {
     /// Returns a warning if the change has closed the ACL for all clients, or for a tenant.
     pub fn warning(self, node: &Node) -> Option<String> {
         let (access, settings) = (node.access_control(), node.settings());
+        super::latches::close_due(node);
         let is_for_all = access.sources().is_acl_closed(None);
         let mut tenants = BTreeSet::from_iter(access.lists().tenants_with_closed_acl().map(str::to_owned));
         tenants.retain(|name| !self.closed_tenants.contains(name) && self.namespace.includes(Some(name)));

@@ -235,7 +235,8 @@ pub trait Access: Send {
         false
     }
 
-    /// Returns the verdict if it is the same for all topics, QoS levels and retain flags; otherwise `None`.
+    /// Returns the verdict if it is the same for all topics, QoS levels and retain flags; otherwise `None`. For publishing, topics
+    /// that begin with `$` do not count. So the shipped rules for `$SYS` cost other messages no check.
     fn verdict_for_all_topics(&self, subject: &AclSubject<'_>, operation: Operation) -> Option<Verdict>;
 
     /// Returns rules that decide about [`Operation::Receive`] for this client as [`Access::check_permission`] does. With
@@ -332,12 +333,17 @@ impl AllTopicsVerdicts {
     }
 
     /// Returns the verdict only after [`AllTopicsVerdicts::use_first`].
-    pub fn use_again(&self, operation: Operation) -> Option<Verdict> {
-        self.used.for_operation(operation)
+    #[inline]
+    pub fn use_again(&self, operation: Operation, topic: &str) -> Option<Verdict> {
+        self.used.for_operation(operation).filter(|_| is_included(operation, topic))
     }
 
-    pub fn use_first(&mut self, operation: Operation) -> Option<Verdict> {
-        let verdict = self.for_operation(operation);
+    pub fn for_topic(&self, operation: Operation, topic: &str) -> Option<Verdict> {
+        self.for_operation(operation).filter(|_| is_included(operation, topic))
+    }
+
+    pub fn use_first(&mut self, operation: Operation, topic: &str) -> Option<Verdict> {
+        let verdict = Some(self.for_topic(operation, topic)?);
         match operation {
             Operation::Publish { .. } => self.used.publish = verdict,
             Operation::Subscribe { .. } => self.used.subscribe = verdict,
@@ -345,4 +351,10 @@ impl AllTopicsVerdicts {
         }
         verdict
     }
+}
+
+/// See [`Access::verdict_for_all_topics`].
+#[inline]
+fn is_included(operation: Operation, topic: &str) -> bool {
+    !(operation.is_publish() && topic.starts_with('$'))
 }

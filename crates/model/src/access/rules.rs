@@ -174,7 +174,8 @@ impl Access for Rules {
 
     fn verdict_for_all_topics(&self, client: &AclSubject<'_>, operation: Operation) -> Option<Verdict> {
         let mut so_far = None;
-        for rule in self.0.iter().filter(|rule| rule.applies_to(client, operation)) {
+        let counts = |rule: &&Rule| !(operation.is_publish() && rule.topics.iter().all(Topics::are_reserved));
+        for rule in self.0.iter().filter(|rule| rule.applies_to(client, operation)).filter(counts) {
             if so_far.is_some_and(|verdict| verdict != rule.verdict) {
                 return None;
             }
@@ -357,7 +358,7 @@ mod tests {
         let sys = || vec![Topics::Filter("$SYS/#".to_owned())];
         let rules = Rules(std::sync::Arc::new([
             rule(Verdict::Allow, ClientMatcher::Client("root".to_owned()), Operations::Both, sys()),
-            rule(Verdict::Deny, ClientMatcher::All, Operations::Subscribe, sys()),
+            rule(Verdict::Deny, ClientMatcher::All, Operations::Both, sys()),
             rule(Verdict::Allow, ClientMatcher::All, Operations::Both, vec![Topics::All]),
         ]));
         let peer = "127.0.0.1:1".parse().unwrap();
