@@ -1,6 +1,6 @@
 //! TLS of a link between nodes on a non-blocking socket.
 
-use std::io::{self, BufReader, IoSlice, Read, Write};
+use std::io::{self, IoSlice, Read, Write};
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 
@@ -14,8 +14,6 @@ use crate::wire::retry_on_interrupt;
 
 /// Maximum bytes of plain text that TLS buffers. The link limits its own queue.
 const WAITING_BYTES_MAX: usize = 64 << 10;
-/// Maximum bytes of one read from the socket. By itself rustls makes a system call for each 4 KiB.
-const READ_BYTES: usize = 32 << 10;
 
 /// Returns both sides of TLS 1.3 with a new key that nobody verifies. The nodes bind their proofs to the channel instead.
 pub fn self_made_configs() -> Result<(Arc<ServerConfig>, Arc<ClientConfig>), TlsError> {
@@ -33,18 +31,18 @@ pub fn self_made_configs() -> Result<(Arc<ServerConfig>, Arc<ClientConfig>), Tls
 }
 
 pub struct LinkTls {
-    socket: BufReader<Socket>,
+    socket: Socket,
     tls: Connection,
 }
 
 impl LinkTls {
     pub fn new(socket: Socket, mut tls: Connection) -> LinkTls {
         tls.set_buffer_limit(Some(WAITING_BYTES_MAX));
-        LinkTls { socket: BufReader::with_capacity(READ_BYTES, socket), tls }
+        LinkTls { socket, tls }
     }
 
     pub fn socket(&mut self) -> &mut Socket {
-        self.socket.get_mut()
+        &mut self.socket
     }
 
     pub fn keying_material(&self) -> Option<[u8; 32]> {
@@ -57,7 +55,7 @@ impl LinkTls {
 
     pub fn flush_unsent(&mut self) -> io::Result<bool> {
         while self.tls.wants_write() {
-            match self.tls.write_tls(self.socket.get_mut()) {
+            match self.tls.write_tls(&mut self.socket) {
                 Ok(_) => {}
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => return Ok(false),
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
@@ -112,6 +110,6 @@ impl LinkTls {
 
 impl AsRawFd for LinkTls {
     fn as_raw_fd(&self) -> RawFd {
-        self.socket.get_ref().as_raw_fd()
+        self.socket.as_raw_fd()
     }
 }
