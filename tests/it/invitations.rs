@@ -46,8 +46,8 @@ fn after_the_first_user_a_node_needs_an_invitation_for_each_join() {
     let command = format!("emqx_ctl cluster invite {}", c.name);
     b.logs(&command);
     c.ctl(&["cluster", "doctor", &b.name]).has(&command).fails();
-    b.ctl(&["cluster", "doctor", &c.name]).has(&command).fails();
-    assert_eq!(a.ctl(&["cluster", "invite", &b.name]).ok(), "Ignore.\n");
+    b.flockmq(&["cluster", "doctor", &c.name]).has(&format!("flockmq cluster invite {}", c.name)).fails();
+    assert_eq!(a.ctl(&["cluster", "invite", &b.name]).ok(), "Ignore.");
     a.ctl(&["cluster", "invite", "no name"]).fails();
 
     for (node, removal) in [(&c, &["cluster", "leave"][..]), (&b, &["cluster", "force-leave", &c.name])] {
@@ -125,18 +125,16 @@ fn tap(node: &Node) -> Arc<Mutex<Vec<u8>>> {
 }
 
 #[test]
-fn neither_users_nor_messages_can_be_read_between_nodes() {
+fn users_and_the_passwords_of_resources_cannot_be_read_between_nodes() {
     for create in [without_cookie, Node::new] {
         let (mut a, mut b) = (create(), create());
         let taps = [tap(&a), tap(&b)];
         a.start();
         b.start().join(&a);
         add_user(&a, &[&b]);
-        let mut subscriber = b.client("subscriber");
-        subscriber.subscribe("private/topic", 1);
-        a.routes("private/topic", &b);
-        a.client("publisher").publish("private/topic", "private-payload", 1);
-        assert_eq!(subscriber.message().line(), "private/topic private-payload");
+        let config = r#"{"url": "http://127.0.0.1:1/private-token"}"#;
+        a.ctl(&["resources", "create", "web_hook", "-i", "sink", "-c", config]).ok();
+        until("the resource has arrived", || b.ctl(&["resources", "list"]).out.contains("sink"));
         let seen = taps.map(|it| it.lock().unwrap().clone()).concat();
         let has = |text: &str| seen.windows(text.len()).any(|it| it == text.as_bytes());
         assert!(has(&a.name), "the tap has seen the handshake");

@@ -46,7 +46,7 @@ arrives s3 s4
 change s4 "$new"
 all_see "s1 s2 s3 s4" "$four"
 for h in s1 s2 s3 s4; do until_ok 10 has_secret $h || fail "$h has changed its secret $(secrets_of $h) times"; done
-says "the nodes make their own keys" ctl s4 cluster doctor $s1
+says "with keys that the nodes make" ctl s4 cluster doctor $s1
 
 echo "-- the way back"
 for h in s1 s2 s3 s4; do

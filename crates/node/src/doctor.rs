@@ -310,7 +310,7 @@ fn report_handshake(own: &LocalNode, target: &str, answer: &Result<PeerInfo, Pro
         match answer {
             _ if own.tls => "both use TLS".into(),
             Ok(PeerInfo { makes_keys: false, .. }) => "none until it is upgraded".into(),
-            _ => "the nodes make their own keys".into(),
+            _ => "for secrets, with keys that the nodes make".into(),
         },
         if own.tls { "each trusts the other's certificate".into() } else { "none needed".into() },
         "the two have a version of the protocol in common".into(),

@@ -6,7 +6,7 @@ use config::{Listener, SessionOwner, Settings};
 
 use crate::Setup;
 use crate::ports::{self, ClientPort, deciding_key};
-use crate::report::{Finding, Port};
+use crate::report::{Finding, Port, Service};
 
 pub(crate) fn of_ports(setup: Setup<'_>, clients: &[ClientPort<'_>], others: &[Port]) -> Vec<Finding> {
     let mut all = Merged::default();
@@ -18,7 +18,10 @@ pub(crate) fn of_ports(setup: Setup<'_>, clients: &[ClientPort<'_>], others: &[P
     let has_certificate = crate::secrets::has_own_certificate(setup.settings);
     let exposed = clients.iter().map(|(_, port)| port).chain(others).filter(|port| !port.is_local);
     for port in exposed.filter(|port| has_certificate && !port.tls) {
-        let remedy = "use a listener with TLS, and remove this one or bind it to 127.0.0.1";
+        let remedy = match port.service {
+            Service::Cluster => "set cluster.proto_dist = inet_tls",
+            _ => "use a listener with TLS, and remove this one or bind it to 127.0.0.1",
+        };
         all.add("no_tls", &port.name, "the traffic is not encrypted", remedy);
     }
     let mut all = all.into_findings();

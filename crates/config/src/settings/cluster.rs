@@ -27,7 +27,7 @@ settings! {
         autoheal: bool = flag, ["cluster.autoheal": Flag = "on"];
         /// Maximum time for which a starting node delays clients while it looks for its cluster.
         join_wait: Duration = duration, ["cluster.join_wait": Duration = "5s"];
-        /// Transport between nodes: IPv4 or IPv6 with keys that the nodes make, or TLS with your certificates. All nodes of a
+        /// Transport between nodes: IPv4 or IPv6, which encrypt all but messages, or TLS with your certificates. All nodes of a
         /// cluster need the same.
         proto_dist: ProtoDist = choice_converter([ProtoDist::InetTcp, ProtoDist::Inet6Tcp, ProtoDist::InetTls]),
             ["cluster.proto_dist": OneOf["inet_tcp", "inet6_tcp", "inet_tls"] = "inet_tcp"];

@@ -58,8 +58,8 @@ export const descriptions = {
   "Maximum number of routers that a datagram may cross; 255 is no limit.": "数据报最多经过的路由器数；255 表示不限。",
   "Delivers the datagrams to nodes on the same host too.": "数据报也发给同一主机上的节点。",
   "DNS name whose records list the nodes.": "其记录列出各节点的 DNS 名称。",
-  "Transport between nodes: IPv4 or IPv6 with keys that the nodes make, or TLS with your certificates. All nodes of a cluster need the same.":
-    "节点之间的传输方式：IPv4 或 IPv6（使用节点自行生成的密钥），或使用你的证书的 TLS。集群的所有节点必须一致。",
+  "Transport between nodes: IPv4 or IPv6, which encrypt all but messages, or TLS with your certificates. All nodes of a cluster need the same.":
+    "节点之间的传输方式：IPv4 或 IPv6（加密消息以外的全部内容），或使用你的证书的 TLS。集群的所有节点必须一致。",
   "Part before `@` of the node names that are made from the records.": "由记录生成的节点名中 `@` 之前的部分。",
   "Type of the DNS records.": "DNS 记录类型。",
   "URLs of the etcd servers, separated by commas.": "etcd 服务器的 URL，以逗号分隔。",

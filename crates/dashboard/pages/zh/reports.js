@@ -539,7 +539,7 @@ export const reports = {
   "a node answers": "有节点响应",
   "a node answers, version {version}": "有节点响应，版本 {version}",
   "both use TLS": "双方都使用 TLS",
-  "the nodes make their own keys": "节点自行生成密钥",
+  "for secrets, with keys that the nodes make": "用于机密信息，密钥由节点自行生成",
   "none until it is upgraded": "升级之前没有",
   "each trusts the other's certificate": "双方互相信任证书",
   "none needed": "不需要",

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::bus::handshake::{ConnectionPurpose, Handshake, HandshakeIdentity, NO_COOKIE};
+use cluster::bus::handshake::{ConnectionPurpose, ENCRYPTS, Handshake, HandshakeIdentity, NO_COOKIE};
 use cluster::{Cause, DialId, NodeId, NodeName};
 use net::wire::Wire;
 use parking_lot::RwLock;
@@ -126,12 +126,16 @@ pub(super) async fn dial(
 /// Runs the TLS handshake, if TLS is enabled, and then the cluster handshake.
 async fn handshake_outgoing(
     settings: &BusSettings,
-    local: HandshakeIdentity,
+    mut local: HandshakeIdentity,
     name: NodeName,
     tcp: mio::net::TcpStream,
     purpose: ConnectionPurpose,
     clock: &Clock,
 ) -> Result<PeerConnection, Cause> {
+    // Data lanes carry no secret of the cluster, and TLS would cost their messages over a tenth more (ADR 0160).
+    if matches!(purpose, ConnectionPurpose::Data(_) | ConnectionPurpose::Reverse(_)) {
+        local.capabilities &= !ENCRYPTS;
+    }
     let address = tcp.peer_addr().map_err(|_| Cause::Closed)?.ip();
     let wire = wrap_in_tls_if_enabled(settings, tcp, &name)?;
     let mut out = Vec::new();
