@@ -65,6 +65,14 @@ fn after_the_first_user_a_node_needs_an_invitation_for_each_join() {
 }
 
 #[test]
+fn the_first_user_closes_the_cluster_at_once() {
+    let [a, b] = started();
+    b.ctl(&["cluster", "join", &a.name, "--dry-run"]).ok();
+    add_user(&a, &[]);
+    assert_refused(&b, &a);
+}
+
+#[test]
 fn a_node_that_has_left_a_cluster_with_users_takes_others_in_again() {
     let [a, b, c] = started();
     b.join(&a);

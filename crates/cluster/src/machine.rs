@@ -168,6 +168,8 @@ pub struct Machine {
     ran_for_persisted: u64,
     /// Whether the layers above this crate hold data that a join would delete.
     has_data: bool,
+    /// See [`Machine::set_closed`].
+    is_closed: bool,
     /// See [`Machine::set_expects_records`].
     expects_records: bool,
     tick_at: u64,
@@ -249,6 +251,7 @@ impl Machine {
             ran_counted_at: now.at,
             ran_for_persisted: 0,
             has_data: false,
+            is_closed: false,
             expects_records: false,
             tick_at: now.at + TICK,
             digests_at: now.at + DIGEST_INTERVAL,
@@ -604,7 +607,7 @@ impl Machine {
 
     /// Whether that peer is a member of this cluster, and itself reports this cluster as its own.
     fn is_cluster_peer(&self, id: NodeId) -> bool {
-        let belongs = |peer: &Peer| peer.cluster == self.local.cluster && !peer.is_guest;
+        let belongs = |peer: &Peer| peer.cluster == self.local.cluster && !peer.is_guest();
         self.local.members.is_member(id) && self.peers.get(&id).is_some_and(belongs)
     }
 

@@ -79,6 +79,27 @@ impl Machine {
         }
     }
 
+    /// Reports [`Circumstances::is_closed`]. To be called before each [`Self::receive`], so that no older link outlasts the change.
+    pub fn set_closed(&mut self, is_closed: bool, fx: &mut dyn Effects) {
+        if !std::mem::replace(&mut self.is_closed, is_closed) && is_closed {
+            self.close_admitted_links(None, fx);
+        }
+    }
+
+    /// Closes the links of the admitted nodes outside the cluster, or of those with that name. Their next handshake decides anew.
+    pub(super) fn close_admitted_links(&mut self, name: Option<&NodeName>, fx: &mut dyn Effects) {
+        let is_affected = |(id, peer): &(&NodeId, &Peer)| {
+            let is_outside = peer.cluster != self.local.cluster && !self.local.members.is_member(**id);
+            is_outside && peer.trust == handshake::Trust::Admitted && name.is_none_or(|name| peer.name == *name)
+        };
+        for id in Vec::from_iter(self.peers.iter().filter(is_affected).map(|(id, _)| *id)) {
+            self.close_link(id, fx);
+            self.link_lost(id, fx);
+            self.forget_if_unrelated(id);
+            (self.topology_changed, self.flush_due) = (true, true);
+        }
+    }
+
     /// Handles a guest that asks to join. Its link may be older than its right, and the next one of its own decides.
     pub(super) fn turn_guest_away(&mut self, id: NodeId, fx: &mut dyn Effects) {
         let Some(peer) = self.peers.get(&id) else { return };

@@ -2,6 +2,7 @@
 
 use super::membership::read_members;
 use super::*;
+use crate::bus::handshake::Trust;
 use crate::effects::JoinPreview;
 use crate::wire::Reader;
 
@@ -210,7 +211,7 @@ impl Machine {
         self.set_replaced_member(None);
         self.merge_cluster_running_time(body);
         if let Some(peer) = self.peers.get_mut(&from) {
-            (peer.cluster, peer.is_guest) = (cluster, false);
+            (peer.cluster, peer.trust) = (cluster, Trust::Admitted);
         }
         self.local.secret = None;
         self.merge_trust(from, body);

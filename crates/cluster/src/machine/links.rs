@@ -143,7 +143,7 @@ impl Machine {
         let epoch = self.new_lane_epoch();
         let known = self.peers.entry(peer.id).or_insert_with(|| Peer::new(peer, epoch, now.at));
         known.name = peer.name.clone();
-        (known.is_guest, known.encrypts) = (is_guest, peer.capabilities & handshake::ENCRYPTS != 0);
+        (known.trust, known.encrypts) = (peer.trust, peer.capabilities & handshake::ENCRYPTS != 0);
         (known.told_secret, known.has_told_secret) = (None, false);
         // A node that this node has admitted stays a member, even if its handshake began earlier and shows its former
         // cluster.

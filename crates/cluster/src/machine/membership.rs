@@ -37,6 +37,9 @@ impl Machine {
             }
             return;
         }
+        if state == State::ForcedOut {
+            self.close_admitted_links(Some(&name), fx);
+        }
         let was_member = before.as_ref().is_some_and(|before| before.state == State::Member);
         match (was_member, state == State::Member) {
             (true, true) => {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::flapping::FlapDetector;
-use crate::bus::handshake;
+use crate::bus::handshake::{self, Trust};
 use crate::bus::lane::{Lane, LaneLimits};
 use crate::effects::{DownReason, LinkId, MapId};
 use crate::id::{ClusterId, Incarnation, NodeId, Secret};
@@ -50,8 +50,8 @@ pub(crate) struct Peer {
     pub cluster: ClusterId,
     pub lane: Lane,
     pub link: Option<Link>,
-    /// True if the last link has [`handshake::Trust::Guest`].
-    pub is_guest: bool,
+    /// The trust of the last link.
+    pub trust: Trust,
     /// True if the last link has the capability [`handshake::ENCRYPTS`].
     pub encrypts: bool,
     /// The secret that the peer has sent on the last link, and whether it has sent one or said that it has none.
@@ -112,7 +112,7 @@ impl Peer {
             cluster: peer.cluster,
             lane: Lane::new(epoch, LIMITS),
             link: None,
-            is_guest: false,
+            trust: peer.trust,
             encrypts: false,
             told_secret: None,
             has_told_secret: false,
@@ -143,6 +143,10 @@ impl Peer {
             mismatches: BTreeMap::new(),
             linger_until: 0,
         }
+    }
+
+    pub fn is_guest(&self) -> bool {
+        self.trust == Trust::Guest
     }
 
     /// Forgets everything that was sent to the peer, because it has restarted or was down.

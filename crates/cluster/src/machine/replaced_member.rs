@@ -5,7 +5,7 @@
 
 use super::membership::read_members;
 use super::*;
-use crate::wire::{Reader, put};
+use crate::wire::{Reader, put, put_with};
 
 /// The member records of another cluster, and the identities of its running members.
 struct MemberList {
@@ -43,13 +43,17 @@ impl Machine {
     }
 
     pub(super) fn send_member_list(&mut self, to: NodeId) {
-        if self.peers.get(&to).is_none_or(|peer| peer.cluster == self.local.cluster || peer.is_guest) {
-            return;
-        }
+        let Some(peer) = self.peers.get(&to).filter(|peer| peer.cluster != self.local.cluster) else { return };
         let mut body = Vec::new();
-        self.encode_members(&mut body);
-        for member in self.local.members.members().filter(|m| self.is_running(m.id)) {
-            put(&mut body, 4, &member.id.0);
+        if peer.is_guest() {
+            // A guest learns only that its name was removed, which may end its wait.
+            put(&mut body, 1, &self.local.cluster.encode());
+            let removed = self.local.members.all().filter(|m| m.name == peer.name && m.state.is_final());
+            removed.for_each(|m| put_with(&mut body, 2, |out| m.encode(out)));
+        } else {
+            self.encode_members(&mut body);
+            let running = self.local.members.members().filter(|m| self.is_running(m.id));
+            running.for_each(|m| put(&mut body, 4, &m.id.0));
         }
         // If the lane is full, the member list is sent again on the next link.
         let _ = self.send(to, frame::MEMBER_LIST, &body);

@@ -22,7 +22,10 @@ fn without_cookie(count: usize, members: usize, is_old: bool, seed: u64) -> Harn
 
 /// The cluster has a login.
 fn close(harness: &mut Harness, members: &[usize]) {
-    members.iter().for_each(|i| harness.hosts[*i].circumstances.is_closed = true);
+    for i in members {
+        harness.hosts[*i].circumstances.is_closed = true;
+        harness.input(*i, |node, _, fx| node.set_closed(true, fx));
+    }
 }
 
 fn secret(harness: &Harness, i: usize) -> Option<Vec<u8>> {
@@ -122,6 +125,23 @@ fn a_new_node_with_a_login_refuses_a_joiner_but_learns_that_it_replaces_a_member
     assert_eq!(harness.join(1, 2), Outcome::Done);
     assert_one_secret(&mut harness, &[1, 2]);
     harness.assert_one_cluster(&[0]);
+}
+
+#[test]
+fn a_link_from_before_the_first_login_or_a_removal_admits_no_join() {
+    let mut harness = without_cookie(3, 2, false, 6);
+    let name = harness.hosts[0].name.clone();
+    assert!(matches!(harness.command_and_wait(2, Command::JoinDryRun(name)), Outcome::WouldJoin(_)));
+    close(&mut harness, &[0, 1]);
+    assert_eq!(harness.join(2, 0), REFUSED);
+    restart(&mut harness, 1, |disk| *disk = None);
+    harness.run(2_000);
+    assert!(harness.node(1).replaced_member().is_some());
+    let name = harness.hosts[1].name.clone();
+    assert_eq!(harness.command_and_wait(0, Command::ForceLeave(name)), Outcome::Done);
+    harness.run(1_500);
+    assert!(harness.node(1).replaced_member().is_none(), "it still waits");
+    assert_eq!(harness.join(1, 0), REFUSED);
 }
 
 #[test]

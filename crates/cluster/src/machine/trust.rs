@@ -98,7 +98,7 @@ impl Machine {
     }
 
     pub(super) fn is_guest(&self, id: NodeId) -> bool {
-        self.peers.get(&id).is_some_and(|peer| peer.is_guest)
+        self.peers.get(&id).is_some_and(Peer::is_guest)
     }
 
     /// Whether this node heeds a frame of that kind from a guest.
@@ -138,7 +138,8 @@ impl Machine {
 
     /// Appends the secret and the invitations to a member set, if the receiver may have them.
     pub(super) fn encode_trust(&self, to: NodeId, out: &mut Vec<u8>) {
-        if self.local.members.is_member(to) && self.peers.get(&to).is_some_and(|peer| peer.encrypts && !peer.is_guest) {
+        if self.local.members.is_member(to) && self.peers.get(&to).is_some_and(|peer| peer.encrypts && !peer.is_guest())
+        {
             put(out, 5, self.secret().unwrap_or_default());
             self.local.encode_invitations(6, out);
         }
