@@ -12,6 +12,9 @@ pub fn describe(failure: Failure, words: &[&str], table: &[&Command], node: &Con
         Failure::Output(error) if error.kind() == std::io::ErrorKind::BrokenPipe => return None,
         Failure::Output(error) => (String::new(), format!("the output cannot be written: {error}")),
         Failure::Message(it) if it.error == "invalid_manifest" => return Some(it.text.trim_end().to_owned()),
+        Failure::Message(it) if it.error == "something_is_wrong" => {
+            return Some(it.text.trim_end().replace("emqx_ctl ", "flockmq "));
+        }
         Failure::Message(it) => (it.error, it.message),
         Failure::Refused(Refused { error, message, .. }) => (error, message),
         Failure::NotRunning => ("not_running".to_owned(), format!("no node runs in {}", node.data_dir.display())),
@@ -60,6 +63,7 @@ fn next_step(error: &str) -> Option<&'static str> {
         "too_many_requests" => "Check FLOCKMQ_API_KEY, and try again in a minute.",
         "forbidden" => "Use another key. On a node, `flockmq mgmt role ID ROLE` changes the role of this one.",
         "only_on_node" => "Run the command on a node, without --server.",
+        "node_down" => "`flockmq cluster doctor NAME` tells why. A node with a loopback name admits only its own host.",
         "nodedown" | "no_quorum" | "cluster_not_ready" => "`flockmq cluster doctor` shows the state of the members.",
         "node_not_in_cluster" | "already_in_cluster" => "`flockmq cluster status` lists the members.",
         "settings_refused" => "`flockmq conf show PREFIX` lists the settings.",

@@ -20,7 +20,7 @@ const VIEWS: &[(&str, Option<&str>)] = &[
     ("cluster join <Node> --dry-run", None),
     ("cluster leave", Some(CLUSTER)),
     ("cluster force-leave", Some(CLUSTER)),
-    ("cluster invite", Some(CLUSTER)),
+    ("cluster invite", None),
     ("cluster heal", Some(CLUSTER)),
     ("clients list", Some("clientid username connected node ip_address subscriptions_cnt mqueue_len connected_at")),
     ("clients show", Some("*")),
