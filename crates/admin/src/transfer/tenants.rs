@@ -26,8 +26,8 @@ impl TenantChoice {
         let mut data = match (content, &self.only) {
             (ImportContent::Export(data), None) => data,
             (ImportContent::Export(data), Some(name)) if data.tenants().contains(name) => {
-                let ImportedData { more_records, retained, declared, schemas, .. } = *data;
-                let mut own = ImportedData { more_records, retained, declared, schemas, ..Default::default() };
+                let ImportedData { more_records, retained, declared, schemas, latches, .. } = *data;
+                let mut own = ImportedData { more_records, retained, declared, schemas, latches, ..Default::default() };
                 own.retain_tenants(|owner| owner == Some(name));
                 Box::new(own)
             }
