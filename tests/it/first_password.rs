@@ -67,6 +67,9 @@ fn a_node_takes_the_password_of_the_cluster_that_it_joins_and_loses_it_when_it_l
     older.ctl(&["cluster", "leave"]).ok();
     until("the node has a password of its own", || shown(&older) != common);
     assert_eq!(shown(&cluster), common);
+    older.join(&cluster);
+    cluster.ctl(&["admins", "passwd", "admin", "chosen-by-1"]).ok();
+    until("no node shows a password that is not in force", || older.ctl(&["admins", "password"]).code == 1);
 }
 
 #[test]

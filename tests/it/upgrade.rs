@@ -2,6 +2,8 @@
 
 use std::net::{SocketAddr, TcpStream};
 
+use tungstenite::client::IntoClientRequest;
+
 use crate::carriers::{Web, client_config, tls};
 use crate::node::Node;
 use crate::timing::on_a_quiet_machine;
@@ -107,6 +109,29 @@ fn an_unnamed_proxy_and_a_foreign_page_are_not_local_and_pass_no_ban() {
     // A line that names the header counts as in EMQ X.
     node.ctl(&["conf", "set", "listener.ws.external.proxy_address_header", "X-Forwarded-For"]).ok();
     assert_eq!(peer(&node, "named", cases[0].0), "10.1.2.3:4711");
+}
+
+#[test]
+fn as_shipped_only_a_page_of_this_host_gets_in_without_a_login() {
+    let mut node = Node::as_shipped();
+    node.env("EMQX_PLUGINS__ENABLED", "emqx_stomp");
+    node.env("EMQX_STOMP__LISTENER", &format!("127.0.0.1:{}", node.port(6)));
+    node.env("EMQX_STOMP__WEBSOCKET", &format!("127.0.0.1:{}", node.port(7)));
+    node.start();
+    for (header, is_local) in [
+        (("origin", "http://localhost:18083"), true),
+        (("origin", "https://shop.example"), false),
+        (("x-forwarded-for", "127.0.0.1"), false),
+    ] {
+        let mut mqtt = Wire::on(Web::upgrade_with(connected(&node, 3), &[header]).unwrap());
+        mqtt.send("10 * 'MQTT' 04 02 003c 'page'").gets(if is_local { "20 02 00 00" } else { "20 02 00 05" });
+
+        let mut request = format!("ws://127.0.0.1:{}/stomp", node.port(7)).into_client_request().unwrap();
+        request.headers_mut().insert(header.0, header.1.parse().unwrap());
+        let (mut stomp, _) = tungstenite::client(request, connected(&node, 7)).unwrap();
+        stomp.send("CONNECT\naccept-version:1.2\n\n\0".into()).unwrap();
+        assert_eq!(stomp.read().unwrap().into_data().starts_with(b"CONNECTED"), is_local, "{header:?}");
+    }
 }
 
 #[test]

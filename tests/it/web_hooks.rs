@@ -216,7 +216,7 @@ fn events_wait_while_the_certificate_of_the_server_is_refused() {
     let use_lines = |lines: &str| load(&node, &url, "client.connected", &format!("{own}{lines}"));
     let trusted = format!("web.hook.ssl.cacertfile = {}\n", authority.file());
     for (lines, id, why) in
-        [("", "unknown authority", "issuer"), (trusted.as_str(), "wrong name", "not valid for name")]
+        [("", "unknown authority", "in certificate chain"), (trusted.as_str(), "wrong name", "not valid for name")]
     {
         use_lines(lines);
         node.client(id).close();
@@ -228,13 +228,17 @@ fn events_wait_while_the_certificate_of_the_server_is_refused() {
     assert!(receiver.bodies(&json!({})).is_empty());
     assert!(!node.ctl(&["security"]).out.contains("can pass for it"));
 
-    use_lines("web.hook.ssl.verify = false");
+    node.stop();
+    node.start();
+    load(&node, &url, "client.connected", &format!("{own}web.hook.ssl.verify = false"));
     for id in ["unknown authority", "wrong name"] {
         receiver.gets(json!({"clientid": id}));
     }
     assert_eq!(rest(&node, "GET /web_hook/dead_letters", Value::Null), json!([]));
     let config = json!({"url": url, "certfile": client.cert(), "keyfile": client.key(), "verify": false});
     rest(&node, "POST /resources", json!({"id": "lax", "type": "web_hook", "config": config}));
+    let strict = json!({"type": "web_hook", "config": {"url": url}});
+    assert!(rest(&node, "POST /resources", strict)["warnings"].to_string().contains("certificate is refused"));
     node.ctl(&["security"]).has("web.hook.ssl.verify is off").has("The resource lax does not verify");
 }
 

@@ -81,7 +81,7 @@ pub async fn report(admin: &Admin) -> Option<Report> {
     let mut report = run_blocking(examine).await.ok()?;
     report.findings.extend(security::hidden_passwords(&hidden));
     let resources = admin.rules.lock().await.ok()?.resources.all();
-    let unverified = resources.iter().filter(|it| integration::environment::skips_verification(&it.config));
+    let unverified = resources.iter().filter(|it| integration::environment::verifies_server(&it.config) == Some(false));
     report.findings.extend(unverified.map(|it| security::unverified_resource(&it.id)));
     Some(report)
 }

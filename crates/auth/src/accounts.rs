@@ -78,4 +78,4 @@ impl Account {
 }
 
 /// First word of the record key of every account.
-pub(crate) const ACCOUNT: &str = "account";
+pub const ACCOUNT: &str = "account";

@@ -35,7 +35,7 @@ mod worker_pool;
 pub use access_control::{
     AccessControl, FILE_MODULE, LUA_PLUGIN, LUA_REPLACEMENT, acl_file, check_plugins, login_key_warning,
 };
-pub use accounts::{Account, AccountKind, Role};
+pub use accounts::{ACCOUNT, Account, AccountKind, Role};
 pub use acl_file::read as read_rules;
 pub use authentication::{Decision, SlowAnswer, SlowCheck};
 pub use authorization::AclRequest;

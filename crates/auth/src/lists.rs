@@ -371,7 +371,7 @@ impl Lists {
             }
             (ACCOUNT, []) => {
                 self.accounts.set(kind, name, decode_json_value(value));
-                None
+                Some(ListChange::Account)
             }
             (USER, [] | [_]) if rest != [""] => {
                 let group = rest.first().copied().unwrap_or_default();
@@ -422,6 +422,8 @@ pub enum ListChange {
     UserRemoved(Kind, String),
     /// The permissions of all clients must be checked again.
     Acl,
+    /// The account of an operator was added, changed or removed.
+    Account,
     /// The digest of a password has changed. Cached permissions stay valid.
     Digest,
     /// A tenant was added, changed or removed. Cached permissions stay valid.

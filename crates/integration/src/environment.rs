@@ -51,11 +51,11 @@ pub const SERVER_NAME: Field = Field::new(
     ],
 );
 
-/// True if a resource speaks TLS, and accepts any server.
-pub fn skips_verification(config: &Params) -> bool {
+/// Returns whether a resource verifies its server; `None` if it has no TLS.
+pub fn verifies_server(config: &Params) -> Option<bool> {
     let has_https = ["url", "server"].iter().any(|name| config.text(name).trim().starts_with("https:"));
     let has_tls = has_https || config.flag("ssl") || config.flag("https_enabled");
-    has_tls && !config.scalar(VERIFY.name).is_empty() && !config.flag(VERIFY.name)
+    has_tls.then(|| config.scalar(VERIFY.name).is_empty() || config.flag(VERIFY.name))
 }
 
 /// The node information that is passed to a resource or an action while it is opened. Uploaded files are deleted from disk

@@ -24,9 +24,6 @@ use crate::rest::refusal::{Refusal, Result, run_blocking};
 /// Maximum time for which a login waits for `management.bootstrap_apps_file` after the start.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Interval between two checks whether another node has changed the password of the default user.
-const PASSWORD_CHECK_EVERY: Duration = Duration::from_secs(1);
-
 const BOOTSTRAP_WITH_TENANT: &str =
     "a key in management.bootstrap_apps_file cannot belong to a tenant, or have belonged to one: remove its line";
 
@@ -79,10 +76,10 @@ impl Accounts {
 
     /// Repeats [`Accounts::update_first_password`] after each change.
     pub async fn follow_first_password(&self) {
-        let has_news = self.node.watch_records(&[FIRST_PASSWORDS]);
+        let has_news = self.node.watch_records(&[FIRST_PASSWORDS, RecordKind(auth::ACCOUNT)]);
         loop {
             self.update_first_password().await;
-            let _ = tokio::time::timeout(PASSWORD_CHECK_EVERY, has_news.notified()).await;
+            has_news.notified().await;
         }
     }
 

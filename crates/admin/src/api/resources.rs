@@ -108,7 +108,7 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     }
     // An empty id means no id: web forms send it that way.
     let id = tables.resources.choose_unused_id(id.filter(|id| !id.is_empty())).ok_or_else(already_exists)?;
-    let (resource, warnings) = build_checked_resource(
+    let (resource, mut warnings) = build_checked_resource(
         admin,
         &tables,
         &fields,
@@ -117,7 +117,16 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     admin.rules.write(&tables.resources, &resource).await?;
     drop(tables);
     query::ask_cluster(admin, ApplyRules).await?;
+    warnings.extend(refusal_of_certificate(admin, &resource).await);
     Answer::data(&ResourceView { warnings, ..ResourceView::new(resource, None) })
+}
+
+/// Returns a warning if the server answers at once, and its certificate is refused. Unlike an outage, that does not pass by itself.
+async fn refusal_of_certificate(admin: &Admin, resource: &Resource) -> Option<String> {
+    const LIMIT: Duration = Duration::from_secs(2);
+    integration::environment::verifies_server(&resource.config).filter(|verifies| *verifies)?;
+    let cause = tokio::time::timeout(LIMIT, admin.integration.engine.test_resource(resource)).await.ok()?.err()?;
+    cause.contains("verify = false").then_some(cause)
 }
 
 async fn test_connection(admin: &Admin, request: &Request, resource: &Resource, warnings: &[String]) -> Result<Answer> {

@@ -127,9 +127,10 @@ settings! {
         /// Most messages without an acknowledgement; 0 stands for 32. A distant broker needs more for the same rate.
         inflight_max: u16 = |it| value::integer(&string(it)).map_or(0, |max| max.clamp(0, 65_535) as u16),
             ["bridge.mqtt.$name.max_inflight_size": Integer = "0"];
-        /// Directory of the queue, which then outlives a restart. Without a line the queue is in memory.
-        queue_dir: Option<PathBuf> = |it| it.text().filter(|dir| !dir.is_empty()).map(|dir| reader.root.join(dir)),
+        /// Directory of the queue. Without a line it is below `data/buffers`. With `none` it is in memory, and a restart empties it.
+        queue_dir: Option<PathBuf> = |it| it.text().filter(|dir| !["", "none"].contains(dir)).map(|dir| reader.root.join(dir)),
             ["bridge.mqtt.$name.queue.replayq_dir": Text];
+        has_queue_in_memory: bool = queue_dir.is_none() && reader.values.text(&format!("bridge.mqtt.{name}.queue.replayq_dir")).is_some();
         /// Outgoing messages that are queued while the other broker is away: `all`, those with QoS 1 and 2, or `none`.
         offline_qos_min: u8 = choice_converter([0, 1, 3]),
             ["bridge.mqtt.$name.queue.offline": OneOf["all", "qos12", "none"] = "all"];

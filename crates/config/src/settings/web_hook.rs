@@ -55,7 +55,7 @@ settings! {
         is_at_least_once: bool = |it| it.has_value("at_least_once"),
             ["web.hook.delivery": OneOf["best_effort", "at_least_once"] = "best_effort"];
         /// Place of the events that wait for the web server. With `disk` they outlive a restart of the node.
-        is_on_disk: bool = |it| it.has_value("disk"), ["web.hook.buffer_mode": OneOf["memory", "disk"] = "memory"];
+        is_on_disk: bool = |it| it.has_value("disk"), ["web.hook.buffer_mode": OneOf["memory", "disk"] = "disk"];
         /// Size of that buffer. A full buffer drops its oldest events, and counts them.
         buffer_bytes_max: u64 = buffer_bytes, ["web.hook.max_buffer_bytes": ByteSize = "256MB"];
         /// The keys of the rules, with their JSON texts.

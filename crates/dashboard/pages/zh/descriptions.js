@@ -812,8 +812,8 @@ export const descriptions = {
     "等待应答的时限。超时后桥接重新连接，并重发未确认的消息。",
   "Most messages without an acknowledgement; 0 stands for 32. A distant broker needs more for the same rate.":
     "未确认消息的最大数量；0 表示 32。对端越远，达到同样速率所需的值越大。",
-  "Directory of the queue, which then outlives a restart. Without a line the queue is in memory.":
-    "队列的目录，队列因此在重启后保留。未设置时队列在内存中。",
+  "Directory of the queue. Without a line it is below `data/buffers`. With `none` it is in memory, and a restart empties it.":
+    "队列的目录。未设置时位于 `data/buffers` 之下。设为 `none` 时队列在内存中，重启后清空。",
   "Size of the queue, beyond which the oldest messages are dropped. Without a line it is 2GB on disk. In memory it is at most 256MB.":
     "队列的大小，超出后丢弃最早的消息。未设置时磁盘上为 2GB。内存中最多为 256MB。",
   "Lists the bridges of all running nodes, with their backlogs and errors.": "列出所有运行中节点的桥接及其积压和错误。",

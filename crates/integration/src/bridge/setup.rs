@@ -206,6 +206,7 @@ fn queue_options(bridge: &config::Bridge) -> QueueOptions {
             bytes_max,
             ..usual
         },
+        None if !bridge.has_queue_in_memory => QueueOptions { storage: Storage::Disk, bytes_max, ..usual },
         // The limit is capped for a memory queue: EMQ X 4.4 ships with 5GB, but applies that size only to a disk queue.
         None => QueueOptions { bytes_max: bytes_max.min(usual.bytes_max), ..usual },
     }

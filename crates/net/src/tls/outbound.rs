@@ -110,7 +110,7 @@ impl OutboundTls {
             return Ok(Box::new(psk.connect(host.as_deref(), socket).await?));
         }
         let stream = TlsConnector::from(self.config.clone()).connect(name, socket).await;
-        Ok(Box::new(stream.map_err(|why| why.to_string())?))
+        Ok(Box::new(stream.map_err(|why| why.to_string().replace("unexpected error: ", ""))?))
     }
 }
 

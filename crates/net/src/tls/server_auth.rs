@@ -26,7 +26,8 @@ use super::pem;
 use super::weak::has_forgeable_signature;
 
 /// The ways out if a server's certificate is refused.
-pub const ADVICE: &str = "Check the server's name and cacertfile, or accept any server with verify = false";
+pub const ADVICE: &str =
+    "Set cacertfile to its authority and server_name_indication to its name, or accept any server with verify = false";
 
 /// Checks of a server's certificate.
 pub(super) struct ServerCertChecks {

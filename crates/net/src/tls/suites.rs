@@ -147,10 +147,7 @@ impl VersionsAndCiphers {
         let older = self.older.join(":");
         let older = if older.is_empty() { USUAL_SUITES } else { &older };
         context.set_cipher_list(&format!("{older}:{reordering}"))?;
-        if !self.newer.is_empty() {
-            context.set_ciphersuites(&self.newer.join(":"))?;
-        }
-        Ok(())
+        context.set_ciphersuites(&if self.newer.is_empty() { SUITES_13.join(":") } else { self.newer.join(":") })
     }
 }
 

@@ -245,6 +245,7 @@ impl RecordStore {
             Some(ListChange::Banned(kind, who)) => self.banned.push((kind, who)),
             Some(ListChange::Acl) => self.acl_changed = true,
             Some(ListChange::UserRemoved(kind, name)) => self.removed_users.push((kind, name)),
+            Some(ListChange::Account) => _ = self.changed_kinds.insert(auth::ACCOUNT.into()),
             Some(ListChange::Digest) => return,
             Some(ListChange::Tenant) => {
                 self.changed_kinds.insert(auth::TENANT.into());

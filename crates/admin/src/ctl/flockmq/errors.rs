@@ -40,6 +40,7 @@ pub fn describe(failure: Failure, words: &[&str], table: &[&Command], node: &Con
         word if word.contains("exist") => {
             (plain("it exists already"), command("update").map_or(usage, |update| format!("{update} changes it.")))
         }
+        "failed" if message.contains("Nothing has changed") => (message.clone(), String::new()),
         word => (plain(&message.replace('_', " ")), next_step(word).map_or(usage, str::to_owned)),
     };
     let lines = Vec::from_iter(sentence.trim_start_matches("Bad Arguments: ").lines().map(escape_control_characters));
