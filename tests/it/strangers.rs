@@ -1,6 +1,6 @@
 //! With the shipped files, a client without a login gets in only from this host, and only until the cluster has a login.
 
-use crate::client::{Connect, Packet};
+use crate::client::{Connect, Level, Packet};
 use crate::node::{Node, until};
 
 const REASON_STRING: u8 = 31;
@@ -129,4 +129,31 @@ fn a_restored_node_is_as_closed_as_the_exported_one() {
     let new = restore(&old);
     assert!(!admits_stranger(&new));
     assert!(!new.flockmq(&["security"]).ok().contains("else ALLOW"));
+}
+
+#[test]
+fn the_session_of_a_refused_device_outlasts_its_expiry() {
+    let node = shipped();
+    let device = |id| Connect::new(node.mqtt(), id).level(Level::V311).keep();
+    let has_session = |id: &str| node.ctl(&["clients", "list"]).ok().contains(id);
+    node.ctl(&["conf", "set", "allow_anonymous", "true"]).ok();
+    node.ctl(&["users", "add", "ann", "secret"]).ok();
+    for connect in [device("anonymous"), device("no-rule").login("ann", "secret"), device("absent")] {
+        let mut client = connect.open();
+        client.subscribe("news", 1);
+        client.close();
+    }
+    node.client("source").publish("news", "waits", 1);
+    node.ctl(&["conf", "unset", "allow_anonymous"]).ok();
+    node.ctl(&["acl", "add", "username", "ann", "other", "sub", "allow"]).ok();
+    for (id, connect) in [("anonymous", device("anonymous")), ("no-rule", device("no-rule").login("ann", "secret"))] {
+        assert!(connect.attempt().is_none());
+        until("the session is held", || node.flockmq(&["clients", "show", id, "--json"]).ok().contains("2592001"));
+    }
+    node.ctl(&["conf", "set", "zone.external.session_expiry_interval", "1s"]).ok();
+    until("the device that has not tried loses its session", || !has_session("absent"));
+    node.ctl(&["conf", "set", "allow_anonymous=true", "acl_nomatch=allow"]).ok();
+    for connect in [device("anonymous"), device("no-rule").login("ann", "secret")] {
+        assert_eq!(connect.open().message().text(), "waits");
+    }
 }

@@ -72,6 +72,8 @@ pub enum SessionProbe {
     Queue,
     /// Asks for the owner of the session. The address in this look-up has no slot.
     Owner,
+    /// Tells that a client was refused which wanted to resume the session. Release 0.6 takes it for a plain look-up.
+    Refused,
     /// Asks when the latest connection of the session began. An upstream gets this look-up as `Owner`.
     Rival,
 }

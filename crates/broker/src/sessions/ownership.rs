@@ -54,6 +54,14 @@ impl Shard {
         std::mem::take(&mut self.sessions.owner_checks.passed)
     }
 
+    /// Postpones the expiry of a replicated session whose client is refused: it would be connected otherwise.
+    pub fn hold_session(&mut self, id: &str) {
+        if self.sessions.outbox.has_raft_log() && self.sessions.outbox.may_have_session_or_will(id) {
+            let nobody = ConnAddress { shard: self.subscriptions.destination.number(), slot: 0, serial: 0 };
+            self.sessions.outbox.push_probe(nobody, id.into(), SessionProbe::Refused);
+        }
+    }
+
     #[inline(never)]
     pub(super) fn check_owner(&mut self, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         let claimed = self.sessions.registry.owner(&pending.info.client_id).map(|(_, stamp)| stamp);
@@ -126,6 +134,7 @@ impl Shard {
                 self.sessions.outbox.kept_denial(&check, &self.clients, &self.subscriptions, &self.permissions, fx)
         {
             fx.report_cut_off(id, operation, &filter);
+            self.hold_session(id);
             return self.reporter().refuse_waiting(check.waiting, Reason::NotAuthorized, fx);
         } else if checks_rights
             && self.permissions.asks_about_subscriptions(&pending.info.zone)
@@ -279,6 +288,7 @@ impl Shard {
             && check.keeps_denied_subscriptions(&self.clients)
         {
             fx.report_cut_off(&check.waiting.pending.info.client_id, answer.operation, &answer.topic);
+            self.hold_session(&check.waiting.pending.info.client_id);
             return self.reporter().refuse_waiting(check.waiting, Reason::NotAuthorized, fx);
         } else if change < LoginChange::Tenant {
             let certain = denied().filter(|answer| answer.failure.is_none());

@@ -43,7 +43,10 @@ impl Replica {
     }
 
     pub(super) fn start_probe(&mut self, address: ConnAddress, id: &Arc<str>, probe: SessionProbe, now: Now) {
-        let caller = if probe == SessionProbe::Owner { Caller::Owner(address) } else { Caller::Probe(address) };
+        let caller = match probe {
+            SessionProbe::Owner | SessionProbe::Refused => Caller::Owner(address),
+            _ => Caller::Probe(address),
+        };
         let reply = match &self.remote.guest {
             None if probe == SessionProbe::Rival => self.probe(self.node, id, SessionProbe::Owner, now),
             Some(_) if probe == SessionProbe::Rival => {
@@ -69,6 +72,8 @@ impl Replica {
     pub(crate) fn probe(&mut self, node: NodeKey, id: &Arc<str>, probe: SessionProbe, now: Now) -> Reply<'static> {
         if probe == SessionProbe::Session {
             self.cancel_will(node, id);
+        } else if probe == SessionProbe::Refused {
+            self.hold_session(id);
         }
         let sessions = self.sessions();
         let session = sessions.table.find(id).map(|slot| &sessions.table[slot]);

@@ -2,11 +2,14 @@
 //! so the node of the last connection decides. The upstream of a guest applies the guest's zones. The leader decides for a
 //! node that is no longer a member. In the same pass the leader updates the read rules of all offline sessions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use config::Zones;
 use consensus::{Now, codec};
+use model::access::Approval;
 use model::ending::zone_expiry_secs;
+use model::ownership::LoginProof;
 use model::{Gateway, QueueLimitSource};
 use mqtt::Version;
 
@@ -21,6 +24,10 @@ use crate::session::Session;
 const STEP_SLOTS: u32 = 4_096;
 const STEP_BYTES: usize = 256 << 10;
 const STEP_READERS: usize = 256;
+
+/// The expiry in seconds of a session whose client a stricter default may have refused (ADR 0164). The odd second tells it from
+/// the expiry of a zone.
+const HELD_SECS: u32 = 30 * 86_400 + 1;
 
 /// The requests of one step, and the number of sessions for which it has read the ACL.
 #[derive(Default)]
@@ -46,6 +53,8 @@ pub(crate) struct ZoneLimitUpdater {
     /// True if the ACL may have changed since the last pass began, or if too many connections have ended at once.
     needs_another_pass: bool,
     readers: ReadRuleUpdater,
+    /// The client ids of the sessions that are to get [`HELD_SECS`].
+    held: BTreeSet<Arc<str>>,
     /// The sessions of tenants keep their limits until this is set.
     tenant_queues: Option<QueueLimitSource>,
     pub needs_turn: bool,
@@ -85,6 +94,24 @@ impl Replica {
         self.rezoning.needs_another_pass = true;
     }
 
+    /// Keeps the session of a client that is refused, if it was admitted by a default that can have closed since.
+    pub(crate) fn hold_session(&mut self, id: &Arc<str>) {
+        if self.session_to_hold(id).is_some() {
+            self.rezoning.held.insert(id.clone());
+            self.rezoning.needs_turn = true;
+        }
+    }
+
+    fn session_to_hold(&self, id: &str) -> Option<&Session> {
+        let table = &self.sessions().table;
+        let session = &table[table.find(id)?];
+        let facts: ConnectionFacts<'_> = codec::take(&mut &*session.facts)?;
+        // A longer expiry would postpone a will.
+        let would_expire =
+            session.is_offline_client() && session.will.is_none() && (1..HELD_SECS).contains(&session.rules.expiry);
+        (would_expire && (facts.approval != Approval::Closed || facts.proof == LoginProof::Nothing)).then_some(session)
+    }
+
     pub(crate) fn update_zone_limits(&mut self, now: Now) {
         let parted = std::mem::take(&mut self.group.machine_mut().parted);
         self.rezoning.needs_turn = false;
@@ -106,7 +133,8 @@ impl Replica {
             self.encode_updates(slot, is_leader, &mut step);
         }
         let is_own = |origin: &ProposalOrigin| matches!(origin, ProposalOrigin::Limits);
-        let waits = (self.rezoning.next.is_some() || self.rezoning.readers.suspends.is_some())
+        let ZoneLimitUpdater { next, readers, held, .. } = &self.rezoning;
+        let waits = (next.is_some() || readers.suspends.is_some() || !held.is_empty())
             && self.group.unconfirmed_proposals().any(|(tag, _)| is_own(tag));
         self.rezoning.readers.suspends.take_if(|_| !waits);
         if let Some(mut slot) = self.rezoning.next.filter(|_| !waits) {
@@ -118,6 +146,15 @@ impl Replica {
             }
             self.rezoning.next = (slot < end).then_some(slot);
             self.rezoning.needs_turn = slot < end || self.rezoning.needs_another_pass;
+        }
+        while !waits
+            && !step.is_full()
+            && let Some(id) = self.rezoning.held.pop_first()
+        {
+            if let Some(session) = self.session_to_hold(&id) {
+                let (attached_in, queue) = (session.attached_in, session.queue_rules());
+                Extension::Limit { id: &id, attached_in, queue, expiry: HELD_SECS }.encode_into(&mut step.requests);
+            }
         }
         if is_leader {
             let is_idle = self.rezoning.next.is_none() && !self.rezoning.needs_another_pass;
@@ -158,7 +195,7 @@ impl Replica {
         let own = session.rules.expiry;
         let is_from_client = Gateway::from_listener_id(facts.listener)
             .map_or(facts.level == Version::V5.level(), |gateway| gateway.may_need_expiry(own, of_zone));
-        let expiry = if is_from_client || own == 0 { own } else { of_zone };
+        let expiry = if is_from_client || own == 0 || own == HELD_SECS { own } else { of_zone };
         ((queue, expiry) != (session.queue_rules(), own)).then(|| {
             Extension::Limit { id: &session.id, attached_in: session.attached_in, queue, expiry }.encode_into(out)
         })

@@ -212,6 +212,9 @@ impl Worker {
         }
         self.send_connack_refusal(at, login, client_id, reason, now);
         self.shard.count_denied_connect(reason);
+        if has_failed && !login.effective_connect().clean_start {
+            self.shard.hold_session(client_id);
+        }
         self.effects.record_client_history(client_id, PastEventKind::Refused(reason), peer);
         if has_failed {
             tracing::warn!(clientid = client_id, username, %peer, reason = reason.name(), advice, "a login failed");
