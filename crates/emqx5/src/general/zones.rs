@@ -36,7 +36,7 @@ const OF_ZONE: &[Key] = &[
     key("await_rel_timeout", "await_rel_timeout", Form::Duration),
     key("mqueue_default_priority", "mqueue_default_priority", Form::Text).default("lowest"),
     key("mqueue_store_qos0", "mqueue_store_qos0", Form::Boolean),
-    key("max_mqueue_len", "max_mqueue_len", Form::Integer).or("infinity", "0"),
+    key("max_mqueue_len", "max_mqueue_len", Form::Integer).or("infinity", "0").default("1000"),
     key("max_inflight", "max_inflight", Form::Integer).default("32"),
     key("max_subscriptions", "max_subscriptions", Form::Integer).or("infinity", "0"),
     key("upgrade_qos", "upgrade_qos", Form::Flag),
