@@ -68,7 +68,7 @@ fn a_message_is_followed_over_two_nodes_until_its_acknowledgement() {
         (&json!("a/b"), &json!("giver"), &json!(1), &json!(4))
     );
     let rule = first["steps"][1]["text"].as_str().unwrap();
-    assert!(rule.starts_with("allowed: ") && rule.contains("{allow,{ipaddr"), "{rule}");
+    assert!(rule.starts_with("allowed: acl_nomatch decides"), "{rule}");
     assert_eq!(first["steps"][2]["text"], format!("it goes to {}", nodes[1].name));
     assert!(seen["clock_skew_ms"][&nodes[0].name].as_f64().unwrap().abs() < 1_000.0, "{seen}");
     ask(&nodes[1], "DELETE /api/v4/messages/trace", &json!({}));

@@ -61,7 +61,8 @@ fn topics_and_filters_are_rewritten_behind_the_acl() {
 fn a_reload_replaces_the_rules_unless_they_are_invalid() {
     let node = started("memory");
     let mut client = node.client("c");
-    client.subscribe("+/a", 0);
+    // The ACL keeps the topics under `new/` out of a wider filter, but not out of the subscription of an operator.
+    node.ctl(&["subscriptions", "add", "c", "+/a", "0"]).ok();
     let mut arrives_as = |expected: &str| {
         client.publish("old/a", "", 0);
         assert_eq!(client.message().topic, expected);

@@ -209,6 +209,7 @@ fn a_session_that_a_default_denies_keeps_its_subscriptions_and_messages() {
             assert_eq!(back.message().text(), "waits", "{durability}");
             back.close();
         }
+        until("the alarm ends", || !has_alarm(&nodes[1], "acl_denies_session"));
 
         // The removal of a rule is a decision of the operator, and ends only its subscription.
         ctl(&nodes[0], "acl del _all news").ok();
@@ -342,6 +343,7 @@ fn a_slash_in_a_name_widens_no_mount_point() {
     for id in ["pump/cmd", "$SYS"] {
         assert_eq!(device(&node, "ann", id).refused(), 0x85);
     }
+    node.logs("acl_placeholder_slashes = on");
     ctl(&node, "conf set acl_placeholder_slashes on").ok();
     device(&node, "ann", "pump/cmd").open();
 }

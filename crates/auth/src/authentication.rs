@@ -311,6 +311,7 @@ impl Sources {
     pub fn advice_for_refusal(&self, zone: &Zone) -> Option<&'static str> {
         (zone.allow_anonymous == AnonymousPolicy::Auto).then(|| match self.has_no_logins() {
             true => "Only programs on the host of the broker get in without a login. Add a user there: flockmq users add NAME PASSWORD",
+            false if self.is_tenant_required => "The login is missing or wrong, or it names no tenant",
             false => "The login is missing or wrong. The operator adds a user by: flockmq users add NAME PASSWORD",
         })
     }

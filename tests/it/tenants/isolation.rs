@@ -112,7 +112,11 @@ fn no_name_leads_an_ordinary_client_into_a_tenant() {
         ("$delayed/0/", "$tenants/acme/a"),
         ("$queue/$ten", "ants/acme/a"),
     ] {
-        let mut mounted = Connect::new(([127, 0, 0, 1], node.port(1)).into(), "mounted").username(mount).open();
+        let connect = || Connect::new(([127, 0, 0, 1], node.port(1)).into(), "mounted").username(mount);
+        node.ctl(&["conf", "set", "listener.tcp.internal.mountpoint", "%u"]).ok();
+        assert_eq!(connect().refused(), 0x86, "{mount}");
+        node.ctl(&["conf", "set", "listener.tcp.internal.mountpoint", mount]).ok();
+        let mut mounted = connect().open();
         assert!(!may_publish(&mut mounted, rest) && !may_subscribe(&mut mounted, rest), "{mount}");
     }
     let id = "$tenants/acme/hidden";

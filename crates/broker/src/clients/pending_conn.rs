@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use config::Zone;
-use model::access::mountpoint::fill_percent_forms;
+use model::access::mountpoint::{check_percent_forms, fill_percent_forms};
 use model::access::{AclSubject, Approval, Grant};
 use model::ending::zone_expiry_secs;
 use model::timing::shard::{CONNECT_AGE_MAX_MS, LOGIN_MS};
 use model::{ConnId, Endpoint};
 use mqtt::packet::{Connect, OwnedConnect};
 use mqtt::session::{self, ConnackParams, InflightState, OutputBuffer, Session};
-use mqtt::topic::has_wildcard;
 use mqtt::{Epoch, Now, Reason};
 
 use crate::clients::client::{LatestConnection, LoginAttributes};
@@ -71,23 +70,8 @@ pub fn validate_connect(connect: &Connect<'_>, info: &ConnInfo) -> Result<(), Re
     if own_id.is_empty() || own_id.chars().count() > zone.max_clientid_len {
         return Err(Reason::ClientIdNotValid);
     }
-    // A client id or user name in a mountpoint must not add a wildcard, a level, a `$` topic, or characters that subscribers refuse.
-    if let Some(mount) = zone.mountpoint.as_deref().filter(|_| zone.placeholders.has_percent_forms) {
-        let is_unfit = |placeholder, name: &str| {
-            mount.contains(placeholder)
-                && (has_wildcard(name)
-                    || mqtt::topic::has_discouraged_characters(name)
-                    || (name.contains('/') && !zone.placeholders.allows_slashes)
-                    || (name.starts_with('$') && mount.starts_with(placeholder)))
-        };
-        let acts_as = info.grant.as_ref().and_then(|grant| grant.acts_as.as_deref());
-        if is_unfit("%c", acts_as.map_or(own_id, mqtt::tenant::device_name)) {
-            return Err(Reason::ClientIdNotValid);
-        }
-        if connect.username.is_some_and(|name| is_unfit("%u", name)) {
-            return Err(Reason::BadUserNameOrPassword);
-        }
-    }
+    let acts_as = info.grant.as_ref().and_then(|grant| grant.acts_as.as_deref());
+    check_percent_forms(zone, acts_as.map_or(own_id, mqtt::tenant::device_name), connect.username)?;
     session::check_connect(connect, zone, info.proof.is_some())
 }
 

@@ -44,11 +44,13 @@ impl OwnerCheck {
     /// True if a denied subscription refuses the login, and does not end.
     pub(super) fn keeps_denied_subscriptions(&self, clients: &Directory) -> bool {
         let (pending, zone) = (&self.waiting.pending, &self.waiting.pending.info.zone);
-        let local = clients.find(&pending.info.client_id).map(|slot| clients[slot].info.approval);
-        let mut approvals = self.subscriptions.iter().map(|it| it.approval).chain(local);
+        let local = clients.find(&pending.info.client_id).map(|slot| &clients[slot]);
+        // The node that a session has just left still has its older approval. The peer with the newest claim answers first.
+        let reported = self.subscriptions.first().filter(|_| !local.is_some_and(Client::is_here));
+        let last = reported.map(|it| it.approval).or(local.map(|client| client.info.approval));
         !pending.clean_start
             && zone.acl_read_check != ReadCheck::Delivery
-            && approvals.any(|last| last.predates(pending.approval, zone))
+            && last.is_some_and(|last| last.predates(pending.approval, zone))
     }
 }
 

@@ -132,7 +132,7 @@ impl Shard {
             let is_denied = catalog.rights(mount, &filter).any(|right| denied.iter().any(|it| *it == right));
             if is_denied || !self.acl().still_may_subscribe(slot, operation, &filter, now, fx) {
                 if is_kept {
-                    if self.clients[slot].is_connected() {
+                    if self.clients[slot].is_connected() && self.clients[slot].expiry > 0 {
                         fx.report_cut_off(&self.clients[slot].id, operation, &filter);
                     }
                     return None;

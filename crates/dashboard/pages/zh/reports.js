@@ -697,8 +697,8 @@ export const reports = {
     "集群的设置值删除或停用了文件中的 {source}，因此 {listener} 允许任何人接入",
   "restore the source with `emqx_ctl conf unset {name}`, or delete it from the files too":
     "请用 `emqx_ctl conf unset {name}` 恢复该认证源，或将其从文件中一并删除",
-  "These clients are refused, as the ACL no longer allows a subscription, and their messages wait. Add a rule that allows it, or end the session by `emqx_ctl clients kick`: {clients}":
-    "ACL 不再允许某个订阅，以下客户端被拒绝连接，其消息仍在等待。请添加允许该订阅的规则，或用 `emqx_ctl clients kick` 结束会话：{clients}",
+  "This node has lately refused these clients, as the ACL no longer allows a subscription. Their messages wait. Add a rule that allows it, or delete the session and its messages by `emqx_ctl clients kick`: {clients}":
+    "ACL 不再允许某个订阅，本节点最近拒绝了以下客户端，其消息仍在等待。请添加允许该订阅的规则，或用 `emqx_ctl clients kick` 删除会话及其消息：{clients}",
   "These clients are disconnected, as the ACL denies a message that they will send again. Add a rule that allows it, or set acl_deny_action = ignore to acknowledge and drop it: {clients}":
     "ACL 拒绝了以下客户端将会重发的消息，因此它们被断开。请添加允许该消息的规则，或设置 acl_deny_action = ignore 以确认并丢弃：{clients}",
   "a tenant's device whose user is deleted or mistyped gets in without a tenant, and meets others there":
@@ -713,6 +713,9 @@ export const reports = {
   "add users or a source of authentication, and set {key} = false": "请添加用户或认证源，并设置 {key} = false",
   "allow each client the topics that it needs: from the first such rule on, only rules allow":
     "请为各客户端允许其需要的主题：从第一条此类规则起，只有规则才能放行",
+  "The login is missing or wrong, or it names no tenant": "登录信息缺失或有误，或未指明租户",
+  "A name with / cannot fill the mount point, unless the operator sets acl_placeholder_slashes = on":
+    "含 / 的名称不能填入挂载点，除非运维人员设置 acl_placeholder_slashes = on",
   "{+rule}, for topics that begin with $": "{+rule}，针对以 $ 开头的主题",
   "The configured password of {users} is NOT IN EFFECT, as a stored one wins":
     "{users} 在配置中的密码未生效，因为已保存的密码优先",

@@ -1,5 +1,6 @@
 //! Fills in the placeholders of a mountpoint, so that no client can choose the prefix of another tenant.
 
+use config::Zone;
 use config::template::{self, Part, Placeholder};
 use mqtt::Reason;
 use mqtt::topic::has_discouraged_characters;
@@ -37,7 +38,36 @@ fn is_fit(name: Placeholder<'_>, value: &str, before: &str, client: &AclSubject<
         && !has_discouraged_characters(value)
 }
 
-/// Replaces `%c` and `%u` by the client id and the user name. `validate_connect` checks these values.
+/// Checks the names that fill `%c` and `%u` in the mountpoint of a zone.
+///
+/// # Errors
+/// The reason code for a name that adds a wildcard, a level, a `$` topic, or characters that subscribers refuse.
+pub fn check_percent_forms(zone: &Zone, client_id: &str, username: Option<&str>) -> Result<(), Reason> {
+    let Some(mount) = zone.mountpoint.as_deref().filter(|_| zone.placeholders.has_percent_forms) else { return Ok(()) };
+    let is_unfit = |placeholder: &str, name: &str| {
+        mount.contains(placeholder)
+            && (name.contains(['+', '#'])
+                || has_discouraged_characters(name)
+                || (name.contains('/') && !zone.placeholders.allows_slashes)
+                || (name.starts_with('$') && mount.starts_with(placeholder)))
+    };
+    match () {
+        () if is_unfit("%c", client_id) => Err(Reason::ClientIdNotValid),
+        () if username.is_some_and(|name| is_unfit("%u", name)) => Err(Reason::BadUserNameOrPassword),
+        () => Ok(()),
+    }
+}
+
+/// True if a `/` in one of these names keeps it out of the mountpoint of a zone.
+pub fn has_refused_slash(zone: &Zone, client_id: &str, username: Option<&str>) -> bool {
+    let mount = zone.mountpoint.as_deref().filter(|_| !zone.placeholders.allows_slashes).unwrap_or_default();
+    let names = [(Some(client_id), ["%c", "${clientid}"]), (username, ["%u", "${username}"])];
+    names
+        .iter()
+        .any(|(name, forms)| name.is_some_and(|it| it.contains('/')) && forms.iter().any(|it| mount.contains(it)))
+}
+
+/// Replaces `%c` and `%u` by the client id and the user name, which have passed [`check_percent_forms`].
 pub fn fill_percent_forms(mount: &str, client: &AclSubject<'_>) -> String {
     // At the end, an empty user name would give the common prefix of all users.
     let username = client.username.filter(|name| !name.is_empty() || !mount.ends_with("%u"));

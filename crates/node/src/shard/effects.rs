@@ -319,7 +319,7 @@ impl NodeEffects for ShardEffects {
             tracing::warn!(
                 clientid,
                 topic,
-                "a client is refused, as the ACL denies a subscription that its session keeps"
+                "a client is refused, as the ACL denies a subscription that its session keeps. Add a rule that allows it"
             );
         }
         self.shared.cut_off.add(clientid, operation, topic);
@@ -553,6 +553,7 @@ impl ObserverEffects for ShardEffects {
         match event {
             Event::Connected { client, .. } => {
                 self.denials.forget(client.id());
+                self.shared.cut_off.admit(client.id());
                 self.record_client_history(client.id(), PastEventKind::Connected, client.identity().peer);
             }
             Event::Disconnected { client, cause, .. } => {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use auth::Grant;
 use auth::expression::{self, ClientFacts, Derived};
+use broker::access::mountpoint::check_percent_forms;
 use broker::access::{AclSubject, Attributes};
 use broker::{Protocol, Zone};
 use mqtt::packet::Connect;
@@ -73,6 +74,8 @@ pub fn complete_grant(
         grant.has_unproved_username = (grant.has_unproved_username || names.is_psk_login)
             && client.username.is_some_and(|name| !is_certified(name));
     }
+    // The shard checks this too, but cannot tell the client the remedy.
+    check_percent_forms(zone, client.client_id, client.username)?;
     let has_tenant = grant.as_ref().is_some_and(|grant| grant.tenant.is_some());
     // As part of the grant, the mountpoint also keeps apart the sessions of tenants that share a user name.
     if let Some(mount) = zone.mountpoint.as_deref().filter(|mount| has_tenant || mount.contains("${"))

@@ -49,8 +49,8 @@ fn check_cut_off(named: &mut [Vec<String>; 2], node: &Node) {
     }
     let [sessions, messages] = found.each_ref().map(|clients| clients.join(", "));
     let of_sessions = format!(
-        "These clients are refused, as the ACL no longer allows a subscription, and their messages wait. \
-         Add a rule that allows it, or end the session by `emqx_ctl clients kick`: {sessions}"
+        "This node has lately refused these clients, as the ACL no longer allows a subscription. Their messages wait. \
+         Add a rule that allows it, or delete the session and its messages by `emqx_ctl clients kick`: {sessions}"
     );
     let of_messages = format!(
         "These clients are disconnected, as the ACL denies a message that they will send again. \

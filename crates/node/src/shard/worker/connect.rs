@@ -205,7 +205,7 @@ impl Worker {
         let Some(peer) = self.conns[at as usize].pending().map(|pending| pending.peer) else { return };
         let (client_id, username) = (&login.client_id, login.effective_connect().username.unwrap_or("undefined"));
         let has_failed = matches!(reason, Reason::BadUserNameOrPassword | Reason::NotAuthorized);
-        let advice = self.advice(at, reason);
+        let advice = self.advice(at, login, reason);
         self.report_login(at, login, client_id);
         if has_failed && self.effects.observers.selection.wants_event_kind(EventKind::Authenticated) {
             self.report_authenticated(at, login, client_id, reason, None);
@@ -216,7 +216,7 @@ impl Worker {
             self.shard.hold_session(client_id);
         }
         self.effects.record_client_history(client_id, PastEventKind::Refused(reason), peer);
-        if has_failed {
+        if has_failed || advice.is_some() {
             tracing::warn!(clientid = client_id, username, %peer, reason = reason.name(), advice, "a login failed");
         } else {
             tracing::debug!(clientid = client_id, %peer, reason = reason.name(), "a client was refused");
@@ -224,9 +224,17 @@ impl Worker {
     }
 
     /// Returns what a client and the operator can do about a refusal.
-    fn advice(&self, at: u32, reason: Reason) -> Option<&'static str> {
+    fn advice(&self, at: u32, login: &Login, reason: Reason) -> Option<&'static str> {
+        let (zone, id) = (&self.conns[at as usize].listener.zone, mqtt::tenant::device_name(&login.client_id));
+        if matches!(reason, Reason::BadUserNameOrPassword | Reason::ClientIdNotValid)
+            && broker::access::mountpoint::has_refused_slash(zone, id, login.effective_connect().username)
+        {
+            return Some(
+                "A name with / cannot fill the mount point, unless the operator sets acl_placeholder_slashes = on",
+            );
+        }
         let has_failed = matches!(reason, Reason::BadUserNameOrPassword | Reason::NotAuthorized);
-        self.sources.advice_for_refusal(&self.conns[at as usize].listener.zone).filter(|_| has_failed)
+        self.sources.advice_for_refusal(zone).filter(|_| has_failed)
     }
 
     /// Starts a slow login check on another thread. [`Worker::resume_checked_login`] gets its answer.
@@ -279,8 +287,10 @@ impl Worker {
     fn send_connack_refusal(&mut self, at: u32, login: &Login, client_id: &str, reason: Reason, now: Now) {
         self.report_refused(at, &mqtt::packet::Connect { client_id, ..login.effective_connect() }, reason);
         let reference = self.shared.service.read().server_reference().filter(|_| reason == Reason::UseAnotherServer);
-        let property =
-            reference.as_deref().map(Property::ServerReference).or(self.advice(at, reason).map(Property::ReasonString));
+        let property = reference
+            .as_deref()
+            .map(Property::ServerReference)
+            .or(self.advice(at, login, reason).map(Property::ReasonString));
         refuse_connect_with(&login.effective_connect(), reason, property, self.effects.out(ConnId(at)));
         self.close_refused(at, reason, now);
     }
