@@ -56,7 +56,7 @@ pub(crate) fn options_of<'a>(settings: &'a Settings, listener: &Listener) -> Opt
 
 pub(crate) fn login_of(Setup { settings, sources, .. }: Setup<'_>, listener: &Listener) -> Login {
     let needs_key = listener.tls.as_ref().is_some_and(|tls| {
-        let has_only_psk = tls.certificates.is_empty() || (tls.ciphers.is_empty() && listener.gateway.is_none());
+        let has_only_psk = tls.certificates.is_empty() || tls.ciphers.is_empty();
         (tls.verify_peer && tls.fail_if_no_peer_cert) || (tls.psk.is_some() && has_only_psk)
     });
     let admits = |stranger: Stranger<'_>| !needs_key && sources.admits(stranger, listener);

@@ -88,6 +88,10 @@ impl VersionsAndCiphers {
             if keyed.is_empty() {
                 return Err(TlsError::Config(format!("none of the cipher suites {:?} is spoken", psk.ciphers)));
             }
+            // Without a line `ciphers` a device needs its key, or else a certificate of its own.
+            if tls.is_datagram && older.is_empty() && tls.client_auth.as_ref().is_some_and(|it| it.required) {
+                older.push(USUAL_SUITES.to_owned());
+            }
             older = [keyed, older].concat();
             versions.retain(|word| *word != "tlsv1.3");
         }
