@@ -28,8 +28,10 @@ for h in s1 s2 s3; do
 	all_see "s1 s2 s3" "$three"
 	arrives s1 s2 s3
 	arrives s3 s1 s2
+	[[ $h == s3 ]] || says "no secret of its own" ctl s1 security
 done
 for h in s1 s2 s3; do until_ok 60 has_secret $h || fail "$h has changed its secret $(secrets_of $h) times"; done
+[[ $(ctl s1 security) != *"no secret of its own"* ]] || fail "the finding stays"
 
 echo "-- the shipped cookie opens nothing, with either program"
 for program in "$old" "$new"; do

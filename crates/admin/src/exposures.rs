@@ -80,6 +80,7 @@ pub async fn report(admin: &Admin) -> Option<Report> {
     };
     let mut report = run_blocking(examine).await.ok()?;
     report.findings.extend(security::hidden_passwords(&hidden));
+    report.findings.extend(admin.node.lacks_cluster_secret().then(security::unfinished_upgrade));
     let resources = admin.rules.lock().await.ok()?.resources.all();
     let unverified = resources.iter().filter(|it| integration::environment::verifies_server(&it.config) == Some(false));
     report.findings.extend(unverified.map(|it| security::unverified_resource(&it.id)));

@@ -391,7 +391,11 @@ impl<N: Node> Discoverer<N> {
             true => (&self.own, &other.candidate.name),
             false => (&other.candidate.name, &self.own),
         });
-        self.node.report_needed_join(finder.as_ref().map(|name| (&self.own, name)).or(of_outsider));
+        // A member may list a new node only some moments after its start.
+        match round.refused_by().filter(|_| self.first_round.as_ref().is_none_or(oneshot::Sender::is_closed)) {
+            Some(member) => self.node.report_needed_invitation(&self.own, member),
+            None => self.node.report_needed_join(finder.as_ref().map(|name| (&self.own, name)).or(of_outsider)),
+        }
         if let Decision::Join(target) = decision {
             self.log_round(&round);
             tracing::info!(node = %target, "its cluster has precedence: this node joins it");

@@ -39,6 +39,9 @@ pub trait Node: 'static {
     /// Raises the alarm for a join that only an operator can make, as the joiner and its target. `None` ends it.
     fn report_needed_join(&self, join: Option<(&NodeName, &NodeName)>);
 
+    /// Raises the same alarm because that member has not invited this node.
+    fn report_needed_invitation(&self, own: &NodeName, member: &str);
+
     /// Connects to a member of this cluster that has changed its name.
     fn dial(&self, name: NodeName);
 

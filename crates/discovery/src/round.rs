@@ -152,14 +152,16 @@ impl RoundResult {
     /// Replaces the remark with a newer one, and adds the command that this node needs if it was refused.
     pub fn set_remark(&mut self, remark: String, own: &NodeName) {
         self.remark = remark;
-        if self.needs_invitation() {
+        if self.refused_by().is_some() {
             let separator = if self.remark.is_empty() { "" } else { "; " };
             self.remark += &format!("{separator}to let this node in, run `emqx_ctl cluster invite {own}` there");
         }
     }
 
-    fn needs_invitation(&self) -> bool {
-        self.outcomes.iter().any(|(_, outcome)| *outcome == CandidateOutcome::Silent(Cause::NotInvited))
+    /// The first candidate that has not invited this node, if this node is alone.
+    pub fn refused_by(&self) -> Option<&str> {
+        let refusal = self.outcomes.iter().find(|(_, it)| *it == CandidateOutcome::Silent(Cause::NotInvited));
+        refusal.filter(|_| self.is_alone).map(|(name, _)| name.as_str())
     }
 
     /// Records the result of joining the cluster of `target`.

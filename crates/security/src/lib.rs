@@ -18,6 +18,7 @@ use config::Settings;
 
 pub use changes::{StoredChange, hidden_passwords, overridden_setting, unused_change};
 pub use report::{Acl, Cause, Finding, Login, Port, Report, Service};
+pub use secrets::unfinished_upgrade;
 pub use unverified::unverified_resource;
 
 /// The password of the accounts that EMQ X ships.

@@ -28,6 +28,14 @@ fn jwt_secret(settings: &Settings) -> Option<Finding> {
     Some(Finding::new("default_password", Vec::new(), jwt.exposure()?, "change auth.jwt.secret"))
 }
 
+/// The finding about a cluster of release 0.6 that still uses the shipped cookie.
+pub fn unfinished_upgrade() -> Finding {
+    let text =
+        "The cluster has no secret of its own until its upgrade ends. Everybody who reaches its port can join it";
+    let remedy = "upgrade all members, and start or force-leave the absent ones";
+    Finding::new("unfinished_upgrade", vec!["cluster".to_owned()], text, remedy)
+}
+
 fn default_password(settings: &Settings, kind: AccountKind, name: &str) -> Option<Finding> {
     let (management, is_user) = (&settings.management, kind == AccountKind::User);
     let listeners =

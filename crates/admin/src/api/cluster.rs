@@ -227,10 +227,10 @@ async fn force_leave(admin: &Admin, request: Request) -> Result<Answer> {
 async fn invite(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, body) = (&admin.node, request.body::<TargetBody>()?);
     let name = body.full_name(node.name()).map_err(|_| Refusal::bad_parameter("that is not a node name"))?;
-    if node.settings().node.cookie.is_some() {
-        return Err(Refusal::bad_parameter("this cluster has a node.cookie, and admits each node that has the same"));
-    }
     match node.change_membership(Command::Invite(name)).await {
+        Outcome::Done if node.settings().node.cookie.is_some() => {
+            Err(Refusal::bad_parameter("this cluster has a node.cookie, and admits each node that has the same"))
+        }
         Outcome::Done => Answer::data(&ClusterChange::done(node.cluster_status().await, Vec::new())),
         Outcome::Ignored => Answer::data(&ClusterChange::ignored()),
         _ => Err(node_failure(None)),

@@ -545,6 +545,10 @@ export const reports = {
   "none needed": "不需要",
   "the two have a version of the protocol in common": "双方有共同的协议版本",
   "it admits this node": "对方接纳本节点",
+  "{member} has not invited this node. To join it, {+advice}": "{member} 没有邀请本节点。若要加入，{+advice}",
+  "The cluster has no secret of its own until its upgrade ends. Everybody who reaches its port can join it":
+    "升级结束之前，集群没有自己的密钥。任何能访问其端口的人都可以加入",
+  "upgrade all members, and start or force-leave the absent ones": "请升级所有成员，并启动或 force-leave 缺席的成员",
   "it has not invited this node": "对方没有邀请本节点",
   "this node has not invited it": "本节点没有邀请对方",
   "run `emqx_ctl cluster invite {joiner}` on {member}, and connect from the address of that name":

@@ -20,6 +20,8 @@ use crate::shard::message::OutgoingLaneConnection;
 
 /// Time limit for the lookup of a host name, and for a TCP connection.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+/// Data lanes carry no secret of the cluster, and TLS would cost their messages over a tenth more (ADR 0160).
+const ENCRYPTS_DATA_LANES: bool = false;
 
 /// Opens connections to other nodes, using the identity of this node.
 #[derive(Clone)]
@@ -38,6 +40,13 @@ impl Dialer {
     /// [`Cause::Closed`] before this node has an identity.
     pub(super) fn local_identity(&self) -> Result<HandshakeIdentity, Cause> {
         self.local.read().clone().ok_or(Cause::Closed)
+    }
+
+    /// True while this node has no cookie, and its cluster of release 0.6 has not made a secret yet.
+    pub fn lacks_secret(&self) -> bool {
+        let configured = &self.bus.cookies;
+        let has_only_these = |local: &HandshakeIdentity| local.cookies.iter().all(|it| configured.contains(it));
+        configured.iter().any(|it| it == NO_COOKIE) && self.local.read().as_ref().is_some_and(has_only_these)
     }
 
     /// Connects to the node of that name, which must have proved a cookie or be admitted.
@@ -132,8 +141,7 @@ async fn handshake_outgoing(
     purpose: ConnectionPurpose,
     clock: &Clock,
 ) -> Result<PeerConnection, Cause> {
-    // Data lanes carry no secret of the cluster, and TLS would cost their messages over a tenth more (ADR 0160).
-    if matches!(purpose, ConnectionPurpose::Data(_) | ConnectionPurpose::Reverse(_)) {
+    if !ENCRYPTS_DATA_LANES && matches!(purpose, ConnectionPurpose::Data(_) | ConnectionPurpose::Reverse(_)) {
         local.capabilities &= !ENCRYPTS;
     }
     let address = tcp.peer_addr().map_err(|_| Cause::Closed)?.ip();

@@ -37,6 +37,12 @@ impl discovery::Node for DiscoveryAdapter {
         self.control.update_alarm(NEEDS_JOIN, json!({ "joiner": joiner.as_str(), "target": target.as_str() }), message);
     }
 
+    fn report_needed_invitation(&self, own: &NodeName, member: &str) {
+        let advice = crate::doctor::invitation_advice(own.as_str(), member);
+        let message = format!("{member} has not invited this node. To join it, {advice}");
+        self.control.update_alarm(NEEDS_JOIN, json!({ "joiner": own.as_str(), "target": member }), message);
+    }
+
     fn dial(&self, name: NodeName) {
         self.control.tell(ControlCommand::DialDiscovered(name));
     }

@@ -37,6 +37,11 @@ impl Node {
         self.shared.has_peers.load(Ordering::Relaxed)
     }
 
+    /// See [`crate::control::Dialer::lacks_secret`].
+    pub fn lacks_cluster_secret(&self) -> bool {
+        self.dialer.lacks_secret()
+    }
+
     pub fn has_unreachable_peer(&self) -> bool {
         self.shared.interest.load().has_unreachable_peer()
     }
