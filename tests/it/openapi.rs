@@ -258,6 +258,7 @@ PUT nodes/SELF/listeners/mqtt:tcp:internal/stop
 PUT nodes/SELF/listeners/mqtt:tcp:internal/start
 PUT nodes/SELF/listeners/mqtt:tcp:internal/restart
 PUT cluster/discovery {"enabled":false}
+POST cluster/invite {"node":"OTHER"}
 POST cluster/heal
 GET load_rebalance/availability_check
 GET load_rebalance/OTHER/status

@@ -235,7 +235,7 @@ fn an_empty_file_gives_the_defaults() {
     assert_eq!(settings.zones[""].max_packet_size, Some(1 << 20));
     assert_eq!(settings.node.max_memory, MemoryLimit::Share);
     let addresses: Vec<_> = settings.peer_addresses().map(|a| a.to_string()).collect();
-    assert_eq!(addresses, ["0.0.0.0:4370"]);
+    assert_eq!(addresses, ["127.0.0.1:4370"]);
 }
 
 #[test]
