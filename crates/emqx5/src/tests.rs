@@ -72,7 +72,6 @@ fn the_shipped_file_stands_for_that_of_emqx_5() {
         zone.default.mqueue_default_priority = lowest
         zone.default.max_mqueue_len = 1000
         zone.default.max_inflight = 32
-        zone.default.max_mqueue_len = 1000
         zone.default.ignore_loop_deliver = false
         listener.tcp.default.max_conn_rate = 0
         flapping_detect_policy = 15, 1m, 5m

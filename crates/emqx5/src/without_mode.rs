@@ -98,7 +98,7 @@ impl Guard<'_> {
             ["listeners", _, _, AUTHENTICATION, ..] => (AUTHENTICATION, 4, false),
             ["gateway", _, "listeners", _, _, AUTHENTICATION, ..] => (AUTHENTICATION, 6, false),
             ["listeners", _, _, "enable_authn"] => {
-                (AUTHENTICATION, 4, value == "true" || !has("allow_anonymous", "true"))
+                (AUTHENTICATION, 4, value == "true" || has("allow_anonymous", "false"))
             }
             ["exhook", "servers", ..] => ("a hook server, which may check clients", 2, self.0.exhook.is_some()),
             ["authorization", "no_match"] => {

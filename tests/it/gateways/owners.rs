@@ -16,6 +16,7 @@ fn only_its_user_gets_a_session_and_refused_logins_do_not_count_as_flapping() {
         let [own, next] = plugins.get();
         plugins.set([next, own]);
         enable(node, own, "");
+        node.set("mqtt.session_owner", "any");
         node.set("zone.external.enable_flapping_detect", "on");
         node.set("flapping_detect_policy", "5, 1h, 1h");
     });

@@ -103,7 +103,7 @@ impl Lists {
         if was_open {
             self.latches.set(latch, State::Closed);
         }
-        if latch == Latch::Logins {
+        if was_open && latch == Latch::Logins {
             self.close(Latch::Joins);
         }
         was_open

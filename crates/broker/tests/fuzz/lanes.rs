@@ -5,6 +5,7 @@ use broker::handoff_client_id;
 use broker::routing::routes::{Change, Destination, GroupCount};
 use cluster::Now;
 use cluster::bus::lane::{FrameSink, KIND_MIN, Lane, LaneError, LaneLimits};
+use config::SessionOwner;
 
 use crate::harness::fuzz;
 use crate::op::{ConnectOptions, Op, PublishOptions, Rules, SubscribeOptions};
@@ -77,7 +78,8 @@ fn stream_of(epoch: u64, frames: &[Vec<u8>]) -> Vec<u8> {
 
 /// Records the frames and handoff messages between two nodes, while a session moves to the other node and back.
 fn recorded() -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
-    let (mut here, mut there) = (Real::new(&Rules::default(), 1), Real::new(&Rules::default(), 2));
+    let rules = Rules { session_owner: SessionOwner::Any, ..Rules::default() };
+    let (mut here, mut there) = (Real::new(&rules, 1), Real::new(&rules, 2));
     for filter in ["t", "t/under"] {
         here.machines[0].driver.interest.apply(&Change::Add { destination: PEER, filter: filter.into() });
     }
@@ -147,7 +149,7 @@ fn node() -> Real {
 /// Fetches a session from a peer, with any bytes in place of the session. The client must be served nevertheless, with whole
 /// packets. With `ask`, another node asks for the session meanwhile, and the client connects again.
 fn must_fetch(whole: &[u8], kept: &[u8], options: ConnectOptions, ask: Option<&[u8]>) {
-    let mut node = Real::new(&Rules { queue_max: 5, ..Rules::default() }, 4);
+    let mut node = Real::new(&Rules { queue_max: 5, session_owner: SessionOwner::Any, ..Rules::default() }, 4);
     node.machines[0].driver.interest.apply(&Change::NodeKey { destination: PEER, key: 7 });
     node.peer_claim(PEER, "a");
     let first = if ask.is_some() { PERSISTENT } else { options };

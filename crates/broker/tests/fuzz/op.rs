@@ -1,5 +1,6 @@
 //! The operations of two client programs.
 
+use config::SessionOwner;
 use mqtt::packet::AckKind;
 
 use crate::harness::Random;
@@ -135,6 +136,7 @@ pub struct Rules {
     pub upgrade_qos: bool,
     pub ignore_loop: bool,
     pub shared_ack: bool,
+    pub session_owner: SessionOwner,
     /// Seconds; for clients before 5.0.
     pub session_expiry: u32,
     /// The mountpoint of each program's listener. `%c` stands for the client id.
@@ -161,6 +163,7 @@ impl Default for Rules {
             upgrade_qos: false,
             ignore_loop: false,
             shared_ack: false,
+            session_owner: SessionOwner::Username,
             session_expiry: 5,
             mounts: ["", ""],
             priorities: &[],
@@ -193,6 +196,7 @@ impl Rules {
             others_first: random.below(2) == 0,
             shards: 1 + random.below(2),
             is_late: random.below(3) == 0,
+            ..Rules::default()
         }
     }
 }

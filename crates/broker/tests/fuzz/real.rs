@@ -78,7 +78,11 @@ impl Real {
                 destination: Destination::shard(n as u16),
                 node_key: 1,
                 seed: seed + n as u64,
-                settings: Settings { shared_ack: rules.shared_ack, ..Settings::default() },
+                settings: Settings {
+                    shared_ack: rules.shared_ack,
+                    session_owner: rules.session_owner,
+                    ..Settings::default()
+                },
                 access: Box::new(AllowAll),
             }),
             driver: Driver::new(n, rules.shards, node.clone()),

@@ -19,7 +19,7 @@ fn subscriber(harness: &mut Harness, at: usize, id: &str, filters: &[&str]) -> C
 
 /// Three nodes. The client x has subscribed on node 0, which is silent, and the publisher is on node 2.
 fn silent(filters: &[&str]) -> (Harness, Conn) {
-    let mut harness = Harness::new(3, 1);
+    let mut harness = Harness::without_owner_checks(3);
     subscriber(&mut harness, 0, "x", filters);
     let p = harness.connect(2, "p", ConnectOptions { keep_alive: 0, ..V5 });
     harness.split(&[0, 1, 1]);

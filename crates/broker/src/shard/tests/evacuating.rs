@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config::SessionOwner;
 use model::Destination;
 use mqtt::{Now, Reason, Version};
 
@@ -13,9 +14,14 @@ const NOTHING: [&str; 0] = [];
 
 /// Three nodes with sessions on disk, and a client of node 2 that publishes and gets all wills.
 fn cluster() -> (Harness, Conn) {
+    cluster_with(SessionOwner::Username)
+}
+
+fn cluster_with(session_owner: SessionOwner) -> (Harness, Conn) {
     let mut harness = Harness::new(3, 1);
     harness.zone.exclusive_subscription = true;
-    let settings = Settings { zones: [(String::new(), Arc::new(harness.zone.clone()))].into(), ..Settings::default() };
+    let zones = [(String::new(), Arc::new(harness.zone.clone()))].into();
+    let settings = Settings { zones, session_owner, ..Settings::default() };
     harness.machines.iter_mut().for_each(|m| m.shard.set_settings(settings.clone()));
     let other = harness.connect(2, "other", ConnectOptions { keep_alive: 0, ..V5 });
     harness.got(other);
@@ -105,7 +111,7 @@ fn a_pushed_session_keeps_its_subscriptions_its_window_and_its_qos2_exchanges() 
     for topic in ["t", "s", "x"] {
         harness.publish(other, topic, "later", 1);
     }
-    let c = harness.connect(2, "c", PERSISTENT);
+    let c = harness.connect(2, "c", ConnectOptions { username: Some("user"), ..PERSISTENT });
     let got = harness.got(c);
     assert_eq!(got[..3], ["CONNACK success present", "PUBLISH t sent q2 dup", "PUBLISH s queued q1"]);
     assert_eq!(got[3..], ["PUBLISH t later q1", "PUBLISH s later q1", "PUBLISH x later q1"]);
@@ -159,7 +165,7 @@ fn the_only_member_of_a_shared_group_gets_the_messages_of_a_push_in_order() {
 
 #[test]
 fn a_client_that_returns_between_the_claim_and_the_request_of_the_recipient_keeps_its_session() {
-    let (mut harness, _) = cluster();
+    let (mut harness, _) = cluster_with(SessionOwner::Any);
     absent(&mut harness, "c", PERSISTENT);
     offer(&mut harness, 1);
     harness.machines[0].up = false;

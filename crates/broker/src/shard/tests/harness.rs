@@ -100,6 +100,11 @@ impl Harness {
         Harness::with(nodes, shards, Settings::default())
     }
 
+    /// Nodes with one shard each, on which a claim is the first step of a CONNECT: `mqtt.session_owner` is `any`.
+    pub fn without_owner_checks(nodes: usize) -> Harness {
+        Harness::with(nodes, 1, Settings { session_owner: config::SessionOwner::Any, ..Settings::default() })
+    }
+
     pub fn with(nodes: usize, shards: u16, settings: Settings) -> Harness {
         let all = (0..nodes).flat_map(|node| (0..shards).map(move |number| (node, number))).zip(77..);
         let machines = all.map(|((node, number), seed)| Machine::new(node, number, nodes, seed, &settings)).collect();

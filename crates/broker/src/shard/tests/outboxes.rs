@@ -20,7 +20,7 @@ const LATE: Now = Now(1 << 40);
 
 /// One shard whose clients keep their sessions outside the Raft log. Each group has a subscriber of its name and of `both`.
 fn shard(options: ConnectOptions<'_>) -> (Harness, Conn, Conn) {
-    let mut harness = Harness::new(1, 1);
+    let mut harness = Harness::without_owner_checks(1);
     harness.zone.session_durability = SessionDurability::Local;
     let [p, q] = ["p", "q"].map(|id| harness.connect(0, id, options));
     [p, q].iter().for_each(|conn| _ = harness.got(*conn));

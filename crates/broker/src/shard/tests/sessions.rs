@@ -428,7 +428,7 @@ fn a_client_that_returns_to_the_old_node_during_a_handoff_gets_its_session_back(
 
 #[test]
 fn the_old_node_forgets_a_session_that_ends_during_its_handoff() {
-    let mut harness = Harness::new(2, 1);
+    let mut harness = Harness::without_owner_checks(2);
     let old = harness.connect(0, "x", PERSISTENT);
     harness.got(old);
     harness.subscribe(old, "t", 1);
@@ -886,7 +886,7 @@ fn a_client_that_returns_to_the_node_where_its_session_arrives_keeps_it() {
 /// Each connection comes before the request of the one before has arrived.
 #[test]
 fn a_client_that_changes_quickly_between_two_nodes_keeps_its_session() {
-    let mut harness = Harness::new(2, 1);
+    let mut harness = Harness::without_owner_checks(2);
     let c = harness.connect(0, "x", PERSISTENT);
     harness.got(c);
     harness.subscribe(c, "t", 1);
@@ -994,7 +994,7 @@ fn a_session_loses_subscriptions_that_the_rules_of_its_new_node_deny() {
 
 #[test]
 fn the_subscriptions_of_a_moved_session_are_only_checked_when_its_client_has_connected() {
-    let mut harness = Harness::new(2, 1);
+    let mut harness = Harness::without_owner_checks(2);
     let joe = ConnectOptions { username: Some("joe"), ..PERSISTENT };
     let c = harness.connect(0, "x", joe);
     harness.got(c);

@@ -213,7 +213,7 @@ fn messages_of_a_member_that_ends_go_back_to_the_group_they_came_from() {
 #[test]
 fn a_group_message_for_a_member_that_moves_is_not_lost_when_it_unsubscribes_or_ends() {
     for ends in [false, true] {
-        let mut harness = Harness::new(3, 1);
+        let mut harness = Harness::without_owner_checks(3);
         let p = harness.connect(2, "p", V5);
         let old = harness.connect(0, "x", PERSISTENT);
         harness.got(old);

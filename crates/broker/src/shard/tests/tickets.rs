@@ -14,7 +14,7 @@ const OLD: ConnectOptions<'_> = ConnectOptions { version: Version::V311, ..PERSI
 
 /// A publisher whose session is in memory. Retained messages wait for the disk, and those to `logged` for the Raft log.
 fn publisher(options: ConnectOptions<'_>) -> (Harness, Conn) {
-    let mut harness = Harness::new(1, 1);
+    let mut harness = Harness::without_owner_checks(1);
     harness.zone.session_durability = SessionDurability::Local;
     let p = harness.connect(0, "p", options);
     harness.got(p);

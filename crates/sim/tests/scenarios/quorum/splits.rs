@@ -133,7 +133,9 @@ fn a_connect_that_has_waited_gives_way_only_to_a_newer_one() {
 #[test]
 fn a_connect_that_waits_for_a_cut_off_node_gives_way_to_one_that_this_node_has_got_meanwhile() {
     for is_leader in [false, true] {
-        let nodes = Cluster::with(3, Config::undivided);
+        let nodes = Cluster::with(3, |config| {
+            (config.session_groups, config.settings.session_owner) = (1, config::SessionOwner::Any)
+        });
         let home = (nodes.leader() + usize::from(!is_leader)) % 3;
         let _first = device(&nodes[home], "device");
         nodes.cut(&[home]);
