@@ -5,8 +5,8 @@ use sim::*;
 
 fn runs(first: u64, count: u64, chaos: u64) -> Vec<Counts> {
     let run = |seed| {
-        run_seed(seed, Options { chaos, ..Options::default() })
-            .unwrap_or_else(|failure| panic!("{}", failure.summary()))
+        let is_traced = std::env::var_os("TRACE").is_some();
+        run_seed(seed, Options { chaos, is_traced, ..Options::default() }).unwrap_or_else(|failure| panic!("{failure}"))
     };
     (first..first + count).map(run).collect()
 }
