@@ -224,6 +224,8 @@ impl<'a> Sessions<'a> {
                 state => state == NameState::Certain,
             };
             imported.has_known_login = is_zone_certain && is_name_certain;
+            // A wrong name would make the session that of another user, and lock its own client out.
+            imported.username.take_if(|_| !is_name_certain);
             out.sessions.push(imported);
         }
         out.data.retained = self.retained.into_values().collect();
