@@ -251,15 +251,17 @@ const CASES: &[(&str, u8, &str)] = &[
         "acl explain c1 publish t/1",
         0,
         "deny: acl.conf line 12: {deny,all}\n  right       ignore  No ACL rule applies.\n  \
-         acl.conf    deny    acl.conf line 12: {deny,all}\n",
+         acl.conf    deny    acl.conf line 12: {deny,all}\n\
+         Its session has the user name joe, the address 10.0.0.1 and the zone external.\n",
     ),
     (
         "acl explain c1 subscribe t/+",
         0,
         "deny: acl.conf line 12: {deny,all}\n  right       ignore  No ACL rule applies.\n  \
-         acl.conf    deny    acl.conf line 12: {deny,all}\n",
+         acl.conf    deny    acl.conf line 12: {deny,all}\n\
+         Its session has the user name joe, the address 10.0.0.1 and the zone external.\n",
     ),
-    ("acl explain c1 receive t/1", 0, "allow: Why.\n"),
+    ("acl explain c1 receive t/1", 0, "allow: Why.\nIts session has the user name joe, the address 10.0.0.1 and the zone external.\n"),
     ("acl cache-clean all", 0, "ACL cache drain start OK\n"),
     ("acl cache-clean node self", 0, "ACL cache drain start OK\n"),
     ("acl cache-clean c1", 0, "ACL cache drain start OK\n"),
