@@ -31,7 +31,9 @@ pub fn check_start_files(settings: &Settings) -> Result<StartCheckResults, Strin
     wrong.extend(auth::check_plugins(settings).err());
     wrong.extend(auth::open_back_ends(settings).err());
     let mut warnings = Vec::new();
-    match auth::acl_file(settings).map(|file| auth::read_rules(&file)) {
+    // Without the line and the file, the node starts with the shipped rules.
+    let acl_file = auth::acl_file(settings).filter(|file| file.exists() || settings.values.text("acl_file").is_some());
+    match acl_file.map(|file| auth::read_rules(&file)) {
         None => {}
         Some(Ok(file)) => warnings = file.warnings,
         Some(Err(why)) => wrong.push(why),
