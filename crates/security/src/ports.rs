@@ -221,7 +221,7 @@ fn of_cluster(settings: &Settings, address: SocketAddr) -> Port {
     port.tls = settings.cluster.proto_dist == ProtoDist::InetTls;
     port.login.needs_key =
         cluster_tls(settings).is_some_and(|it| it.server.verify_peer && it.server.fail_if_no_peer_cert);
-    port.login.sources.push(if settings.node.cookie.is_some() { "cookie" } else { "own secret" }.to_owned());
+    port.login.sources.push(if settings.node.cookie.is_some() { "cookie" } else { "secret" }.to_owned());
     let keys = ["node.cookie", "cluster.proto_dist"].into_iter().chain(port.tls.then_some("node.ssl_dist_optfile"));
     port.decided_by = keys.map(|key| setting_cause(settings, "login", key)).collect();
     port
