@@ -284,8 +284,6 @@ POST mqtt/unsubscribe_batch [{"clientid":"c1","topic":"a"}]
 DELETE sources/acl/spare
 DELETE alarms/deactivated
 DELETE nodes/SELF/alarms/deactivated
-DELETE auth_clientid/c1
-DELETE auth_username/joe
 DELETE acl/$all/topic/t
 DELETE acl/clientid/c1/topic/t
 DELETE acl_lists/$all
@@ -339,6 +337,8 @@ DELETE nodes/SELF/bridges/b/dead_letters
 DELETE data/file/mine.json
 DELETE clients/c1
 DELETE nodes/SELF/clients/c1
+DELETE auth_clientid/c1
+DELETE auth_username/joe
 POST cluster/leave
 POST cluster/join {"node":"OTHER","dry_run":true}
 POST cluster/join {"node":"OTHER"}

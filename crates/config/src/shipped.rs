@@ -72,7 +72,7 @@ mod tests {
     fn built_in_files_replace_those_of_a_directory_without_etc() {
         let root = tempfile::tempdir().unwrap();
         let file = root.path().join("etc/acl.conf");
-        assert!(text_file::read(&file, None).unwrap().contains("{allow, all}."));
+        assert!(text_file::read(&file, None).unwrap().contains("{deny, all, pubsub, [\"$SYS/#\"]}."));
         assert!(text_file::read(&root.path().join("etc/other.conf"), None).is_err());
         std::fs::create_dir(root.path().join("etc")).unwrap();
         assert!(text_file::read(&file, None).is_err());

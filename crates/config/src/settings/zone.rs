@@ -117,9 +117,9 @@ settings! {
         /// and denies from then on. A rule of a tenant counts for that tenant alone, and a rule for `$` topics does not count.
         acl_nomatch: Option<Verdict> = choice_converter([None, Some(Verdict::Allow), Some(Verdict::Deny)]),
             ["zone.$name.acl_nomatch": OneOf["auto", "allow", "deny"] else "acl_nomatch" = "auto"];
-        /// The way in which the ACL decides about reading. `auto`: for each filter of a SUBSCRIBE, and a denied topic does not arrive by a
-        /// wider filter. `subscribe`: only for the filters. `delivery`: every filter is granted, and each message needs a rule that
-        /// allows it, before any back end. `both`: each filter and each message needs one.
+        /// The ACL's check of reading. `auto`: each filter of a SUBSCRIBE, and no denied topic arrives by a wider filter. `subscribe`: only the
+        /// filters. `delivery`: no filter, but each message needs an allowing rule before any back end. `both`: each filter and each
+        /// message needs one.
         acl_read_check: ReadCheck = choice_converter([ReadCheck::Auto, ReadCheck::Subscribe, ReadCheck::Delivery, ReadCheck::Both]),
             ["zone.$name.acl_read_check": OneOf["auto", "subscribe", "delivery", "both"] else "acl_read_check" = "auto"];
         /// Reaction to a packet that an access rule denies: ignore the packet, or disconnect the client. `auto` disconnects only for a

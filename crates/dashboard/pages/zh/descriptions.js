@@ -144,7 +144,7 @@ export const descriptions = {
     "接受所有认证方式都不认识的客户端。`false_quick_deny` 还会拒绝所有没有用户名的客户端，即使其客户端 ID 设有密码。`without_username` 只接受未发送用户名的客户端。",
   "Answer to a publish or subscribe that no access rule matches. `auto` allows until the first allowing rule or ACL source exists, and denies from then on. A rule of a tenant counts for that tenant alone, and a rule for `$` topics does not count.":
     "没有访问规则匹配时对发布或订阅的判定。`auto`：在出现第一条允许规则或 ACL 数据源之前允许，此后拒绝。租户的规则只影响该租户，针对 `$` 主题的规则不计。",
-  "The way in which the ACL decides about reading. `auto`: for each filter of a SUBSCRIBE, and a denied topic does not arrive by a wider filter. `subscribe`: only for the filters. `delivery`: every filter is granted, and each message needs a rule that allows it, before any back end. `both`: each filter and each message needs one.":
+  "The ACL's check of reading. `auto`: each filter of a SUBSCRIBE, and no denied topic arrives by a wider filter. `subscribe`: only the filters. `delivery`: no filter, but each message needs an allowing rule before any back end. `both`: each filter and each message needs one.":
     "ACL 判定读取权限的方式。`auto`：检查 SUBSCRIBE 的每个过滤器，且被拒绝的主题不会经更宽的过滤器送达。`subscribe`：只检查过滤器。`delivery`：允许所有过滤器，每条消息都需要一条位于所有后端之前的允许规则。`both`：过滤器和消息都需要允许规则。",
   "Reaction to a packet that an access rule denies: ignore the packet, or disconnect the client. `auto` disconnects only for a message of QoS 1 or 2 before MQTT 5.0, whose acknowledgement cannot say no.":
     "报文被访问规则拒绝时的动作：忽略报文或断开客户端。`auto` 只对 MQTT 5.0 之前的 QoS 1 或 2 消息断开连接，因为其确认报文无法表示拒绝。",

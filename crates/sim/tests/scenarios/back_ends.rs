@@ -47,7 +47,9 @@ fn tenant(node: &Node, name: &str) -> Connect {
 
 fn with_session_of(owner: fn(&Node) -> Connect, story: impl Fn(&Node)) {
     for (durability, at) in [(Memory, 0), (Local, 1), (Quorum, 1)] {
-        let nodes = Cluster::with(2, |config| config.zone.session_durability = durability);
+        let nodes = Cluster::with(2, |config| {
+            (config.zone.session_durability, config.settings.session_owner) = (durability, config::SessionOwner::Any)
+        });
         let mut client = owner(&nodes[0]).open();
         client.subscribe("secret", 1).subscribe("news", 1);
         client.close();

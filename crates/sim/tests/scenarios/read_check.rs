@@ -33,6 +33,8 @@ fn cluster(count: usize, mode: (SessionDurability, usize), set: impl FnOnce(&mut
         (config.zone.session_durability, config.session_groups, config.alone_after_ms) = (mode.0, mode.1, None);
         (config.zone.acl_read_check, config.zone.acl_nomatch) = (ReadCheck::Delivery, Some(Verdict::Deny));
         config.rules = Some(reading(&["open/#"]));
+        // A session gets other rights by another user.
+        config.settings.session_owner = config::SessionOwner::Any;
         set(config);
     })
 }

@@ -34,10 +34,10 @@ fn allowed() -> LoginAnswer {
     LoginAnswer::Allow(Grant::default())
 }
 
-/// Leaves out the names that the token proves.
+/// Leaves out the names that the token proves, and its end.
 fn plain(answer: LoginAnswer) -> LoginAnswer {
     let LoginAnswer::Allow(grant) = answer else { return answer };
-    LoginAnswer::Allow(Grant { has_unproved_username: false, has_proved_client_id: false, ..grant })
+    LoginAnswer::Allow(Grant { has_unproved_username: false, has_proved_client_id: false, expires_at: None, ..grant })
 }
 
 /// An answer that a shard gets at once must be the same.
