@@ -1,6 +1,13 @@
 /** Chinese of the causes of failures that nodes report. `reported.js` explains the placeholders. */
 
 export const causes = {
+  // Logins.
+  "Only programs on the host of the broker get in without a login. Add a user there: flockmq users add NAME PASSWORD":
+    "只有服务器所在主机上的程序可以不登录接入。请在该主机上添加用户：flockmq users add NAME PASSWORD",
+  "The login is missing or wrong. The operator adds a user by: flockmq users add NAME PASSWORD":
+    "登录信息缺失或有误。管理员可这样添加用户：flockmq users add NAME PASSWORD",
+  "Clients without a login get in only from this host, and only until the first login exists.":
+    "未登录的客户端只能从本机接入，且仅限于出现第一个登录方式之前。",
   // Queues.
   "{node} does not answer, and the messages may be there": "{node} 没有响应，消息可能在该节点上",
   "no replica of the queue is ready": "该队列没有就绪的副本",

@@ -44,8 +44,8 @@ export const descriptions = {
     "集群名称。mcast 和 etcd 只发现同名集群的节点。手动加入的节点可以使用不同的集群名称。",
   "Method by which nodes find one another: manual, static, mcast, dns, etcd or k8s. With manual, a node joins only by `emqx_ctl cluster join`.":
     "节点发现方式：manual、static、mcast、dns、etcd 或 k8s。manual 时只能用 `emqx_ctl cluster join` 加入。",
-  "Time after which the cluster forgets a member that is down. The member can come back with its data. Without this line absent members are kept forever.":
-    "成员宕机多久后被集群清除。该成员仍可带着数据回来。未设置时永久保留缺席的成员。",
+  "Time after which the cluster forgets a member that is down. The member can come back with its data. With `off` absent members are kept forever.":
+    "成员宕机多久后被集群清除。该成员仍可带着数据回来。设为 `off` 时永久保留缺席的成员。",
   "Joins the sides of a network partition when it ends. off: they stay apart until `emqx_ctl cluster heal`.":
     "网络分区结束后自动合并。off：保持分离，直到执行 `emqx_ctl cluster heal`。",
   "Maximum time for which a starting node delays clients while it looks for its cluster.":
@@ -134,14 +134,15 @@ export const descriptions = {
     "发布和订阅授权的后端顺序，`file` 表示 `acl_file` 的规则，未列出时它排在最后。",
   "Effect of a back end that fails: `deny` refuses clients that no other back end lets in. With `ignore` the back end has no opinion, as in 4.4, and `allow_anonymous` may let everybody in.":
     "后端故障时的处理：`deny` 拒绝未被其他后端接受的客户端。`ignore` 与 4.4 一样忽略该后端，`allow_anonymous` 可能因此放行所有人。",
-  "File of access rules.": "访问规则文件。",
+  "File of access rules. Without this line and this file, the rules of the shipped file count.":
+    "访问规则文件。没有此行且没有该文件时，使用随附文件中的规则。",
   "Caches the decisions of the access rules for each client.": "为每个客户端缓存访问规则的判定。",
   "Time after which a cached decision expires.": "缓存判定的有效期。",
   "Maximum number of cached decisions for each client.": "每个客户端缓存的判定数上限。",
   "`COUNT, TIME, BAN TIME`: a client that connects COUNT times within TIME is banned for BAN TIME, if `enable_flapping_detect` is on in its zone.":
     "`COUNT, TIME, BAN TIME`：Zone 开启 `enable_flapping_detect` 时，在 TIME 内连接 COUNT 次的客户端被封禁 BAN TIME。",
-  "Accepts clients that no authentication method knows. `false_quick_deny` also refuses every client without a user name, even if its client id has a password. `without_username` accepts only those that send no user name.":
-    "接受所有认证方式都不认识的客户端。`false_quick_deny` 还会拒绝所有没有用户名的客户端，即使其客户端 ID 设有密码。`without_username` 只接受未发送用户名的客户端。",
+  "Accepts clients that no authentication method knows. `auto`: only from this host, until the cluster has a user, a login source or a tenant. `without_username`: only if they send no user name. `false_quick_deny` refuses every client without a user name.":
+    "接受所有认证方式都不认识的客户端。`auto`：只接受本机的客户端，直到集群有了用户、登录数据源或租户。`without_username`：只接受不发送用户名的客户端。`false_quick_deny` 拒绝所有没有用户名的客户端。",
   "Answer to a publish or subscribe that no access rule matches. `auto` allows until the first allowing rule or ACL source exists, and denies from then on. A rule of a tenant counts for that tenant alone, and a rule for `$` topics does not count.":
     "没有访问规则匹配时对发布或订阅的判定。`auto`：在出现第一条允许规则或 ACL 数据源之前允许，此后拒绝。租户的规则只影响该租户，针对 `$` 主题的规则不计。",
   "The ACL's check of reading. `auto`: each filter of a SUBSCRIBE, and no denied topic arrives by a wider filter. `subscribe`: only the filters. `delivery`: no filter, but each message needs an allowing rule before any back end. `both`: each filter and each message needs one.":
@@ -234,7 +235,8 @@ export const descriptions = {
   "Address of a listener for MQTT over TCP: a port, an address with a port, or the absolute path of a Unix socket.":
     "MQTT TCP 监听器的地址：端口、地址加端口，或 Unix 套接字的绝对路径。",
   "Maximum number of clients that are connected through this listener.": "此监听器的最大连接数。",
-  "Maximum number of clients that connect per second.": "每秒最大新建连接数。",
+  "Maximum number of clients that connect per second; 0 is no limit. It also bounds the guessing of passwords.":
+    "每秒最大新建连接数；0 表示不限制。它也限制了猜测密码的速度。",
   "Zone of the clients of this listener.": "此监听器的客户端所属的 Zone。",
   "Rule for the source addresses of connections: `allow all`, `deny 10.0.0.0/8`. The first matching rule counts, in the order of their numbers. An address without a matching rule is accepted.":
     "来源地址规则：`allow all`、`deny 10.0.0.0/8`。按编号顺序，第一条匹配的生效。没有规则匹配则接受。",
@@ -429,6 +431,7 @@ export const descriptions = {
     "`true`：验证服务的证书。否则中间人可以读取所有密码。",
   "Name that the certificate must have, if it is not the one in the URL. `disable`: any name.":
     "证书须包含的名称（与 URL 不同时）。`disable`：任意名称。",
+  "Secret of tokens that are signed with HS256, HS384 or HS512.": "用 HS256、HS384 或 HS512 签名的令牌的密钥。",
   "Secret of tokens that are signed with HS256, HS384 or HS512. Everybody knows `emqxsecret`: it does not count beside a public key or a key set.":
     "用 HS256、HS384 或 HS512 签名的令牌的密钥。`emqxsecret` 众所周知：与公钥或密钥集同时存在时不生效。",
   "URL of a key set (JWKS). Tokens that name one of its keys (`kid`) are checked with that key.":
@@ -640,8 +643,8 @@ export const descriptions = {
     "OMA 对象定义的目录，用于确定资源的类型。对象 0 到 7 已内置。",
   "File of pre-shared keys for the listeners with `psk_ciphers`, one `IDENTITY:KEY` per line. The key is its bytes as they are, and hexadecimal after a line `[hex]`.":
     "设有 `psk_ciphers` 的监听器所用的预共享密钥文件，每行一个 `IDENTITY:KEY`。密钥即其原始字节；`[hex]` 行之后为十六进制。",
-  "Compares the endpoint name of a device with its PSK identity or the common name of its certificate. `on` refuses a mismatch, and `warn` raises an alarm. `auto` is `warn` in a cluster whose data is older than this setting, and else `on`.":
-    "比较设备的端点名称与其 PSK 身份或证书 CN。不一致时，`on` 拒绝，`warn` 触发告警。在数据早于此配置项的集群中 `auto` 等同 `warn`，否则等同 `on`。",
+  "Compares the endpoint name of a device with its PSK identity or the common name of its certificate. `on` refuses a mismatch, and `warn` raises an alarm. `auto` means `on`.":
+    "比较设备的端点名称与其 PSK 身份或证书 CN。不一致时，`on` 拒绝，`warn` 触发告警。`auto` 等同于 `on`。",
   "Memory on each node for the stored registrations of the whole cluster. Further registrations end with their gateway. 0 stores none.":
     "每个节点用于存储整个集群注册信息的内存。超出的注册随其网关结束。0 表示不存储。",
   "Takes the user name from the common name (`cn`) or the distinguished name (`dn`) of the client's certificate. A PSK identity stands for both.":
