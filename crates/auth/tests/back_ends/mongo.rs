@@ -319,8 +319,7 @@ fn settings_without_sense_stop_the_start() {
         let why = try_back_end(PLUGIN, &format!("{SELECTORS}{lines}")).map(|_| ()).unwrap_err();
         assert!(why.contains(cause), "{lines}: {why}");
     }
-    let why = try_back_end(PLUGIN, "").map(|_| ()).unwrap_err();
-    assert!(why.contains("auth.mongo.auth_query.password_hash"), "{why}");
+    assert!(try_back_end(PLUGIN, "").is_ok(), "the defaults make sense");
 }
 
 #[tokio::test]

@@ -255,8 +255,7 @@ fn settings_without_sense_stop_the_start() {
         let why = try_back_end(PLUGIN, &lines).map(|_| ()).unwrap_err();
         assert!(why.contains(cause), "{lines}: {why}");
     }
-    let why = try_back_end(PLUGIN, "").map(|_| ()).unwrap_err();
-    assert!(why.contains("auth.pgsql.username") && why.contains("auth.pgsql.password_hash"), "{why}");
+    assert!(try_back_end(PLUGIN, "").is_ok(), "the defaults make sense");
 }
 
 /// Each case opens new connections to `port`, as a restarted node does.
