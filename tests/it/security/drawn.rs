@@ -167,8 +167,9 @@ fn client_ports(report: &Value) -> Vec<Value> {
     report["ports"].as_array().unwrap().iter().filter(|port| !port["acl"].is_null()).cloned().collect()
 }
 
+/// The visitors try only ordinary topics.
 fn is_confining(port: &Value) -> bool {
-    port["acl"]["enabled"] == true && port["acl"]["opened_by"].is_null()
+    port["acl"]["enabled"] == true && port["acl"]["opened_by"].as_str().is_none_or(|it| it.ends_with("begin with $"))
 }
 
 /// Compares each port with the report, and returns the ports for clients.

@@ -208,7 +208,9 @@ fn a_second_connect_from_another_address_gets_no_denied_message() {
 #[test]
 fn a_back_end_judges_an_assigned_subscription_only_for_another_login() {
     for (durability, user) in [Memory, Local, Quorum].into_iter().flat_map(|it| [(it, "acme"), (it, "bolt")]) {
-        let nodes = Cluster::with(2, |config| config.zone.session_durability = durability);
+        let nodes = Cluster::with(2, |config| {
+            (config.zone.session_durability, config.settings.session_owner) = (durability, config::SessionOwner::Any)
+        });
         let mut client = login(&nodes[0], "acme").open();
         nodes[0].assign("id", "secret");
         client.subscribe("news", 1);
