@@ -84,6 +84,8 @@ struct QueueToImport {
     /// The keys of the session's shared groups, by their tags.
     groups: BTreeMap<u32, Arc<str>>,
     items: Backlog,
+    /// True for a stream that has trimmed messages which the other history never had, until its first message is imported.
+    follows_gap: bool,
 }
 
 /// A queue item with its recipient: the key of its shared group, or else the client id.
@@ -92,6 +94,7 @@ struct ItemWithRecipient {
     subgroup: SessionGroup,
     name: Arc<str>,
     is_for_group: bool,
+    follows_gap: bool,
 }
 
 impl Sessions {
@@ -129,6 +132,7 @@ impl Sessions {
                     client: Arc::from(&*session.id),
                     groups,
                     items,
+                    follows_gap: has_trimmed_since(session, fork),
                 };
                 remainder.sessions.push(DivergedSession { source, requests: requests.into(), is_needed, usage });
             }
@@ -136,7 +140,10 @@ impl Sessions {
         for (key, queue) in &self.work_queues {
             let (groups, items) = ([(group_tag(key), key.clone())].into(), import_candidates(queue, fork));
             let subgroup = self.subgroup_of_work_queue(key);
-            remainder.groups.push((key.clone(), QueueToImport { subgroup, client: Arc::default(), groups, items }));
+            remainder.groups.push((
+                key.clone(),
+                QueueToImport { subgroup, client: Arc::default(), groups, items, follows_gap: false },
+            ));
         }
         remainder
     }
@@ -233,6 +240,13 @@ fn import_candidates(queue: &Queue, fork: Fork) -> Backlog {
     queue.iter(0).filter(|item| item.stored.is_some_and(|it| later.contains(&it.blob.sum))).collect()
 }
 
+/// True for a stream that has trimmed messages from after the fork.
+fn has_trimmed_since(session: &Session, fork: Fork) -> bool {
+    let Some(Declared { extent, history, .. }) = Declared::decode(&session.facts) else { return false };
+    let first = session.queue().backlog.front().and_then(|item| item.stored);
+    (1..extent.trimmed_until).contains(&history.former[0].1) && first.is_some_and(|it| it.blob.address >= fork.address)
+}
+
 fn was_used_since_fork(session: &Session, fork: Fork) -> bool {
     !matches!(session.presence, SessionPresence::Detached { index, .. } if index <= fork.index)
 }
@@ -305,12 +319,13 @@ impl Import {
     /// Takes the item with the lowest address.
     fn pop(&mut self) -> Option<(Blob, ItemWithRecipient)> {
         let Reverse((_, n)) = self.next.pop()?;
-        let QueueToImport { subgroup, client, groups, items } = &mut self.sources[n];
+        let QueueToImport { subgroup, client, groups, items, follows_gap } = &mut self.sources[n];
         let item = items.pop()?;
         self.next.extend(items.front().and_then(|next| next.stored).map(|next| Reverse((next.blob.address, n))));
         debug_assert!(self.done < self.total, "each queued message is imported once");
         self.done += 1;
         let group = groups.get(&item.group);
+        let follows_gap = *follows_gap && item.form() != Form::Index && std::mem::take(follows_gap);
         Some((
             item.stored?.blob,
             ItemWithRecipient {
@@ -318,6 +333,7 @@ impl Import {
                 subgroup: *subgroup,
                 name: group.unwrap_or(client).clone(),
                 is_for_group: group.is_some(),
+                follows_gap,
             },
         ))
     }
@@ -360,28 +376,42 @@ impl ItemWithRecipient {
 
     /// The messages of a block get new positions at the end of the other history's stream.
     fn encode_block(&self, block: &[u8], out: &mut Vec<u8>) {
-        let (options, mut bytes) = (self.item.with_form(Form::Message).options, Vec::new());
+        let (mut bytes, mut follows_gap) = (Vec::new(), self.follows_gap);
         let encode = |_, message: MessageRef<'_>| {
-            bytes.clear();
-            message.encode(&mut bytes);
-            let recipients = vec![(self.subgroup, Recipient::Session { id: &self.name, options, group: 0 })];
-            codec::put(out, &ImportRecord::Message { bytes: Raw(&bytes), recipients, is_will: false });
+            self.encode_for_stream(&message, std::mem::take(&mut follows_gap), &mut bytes, out);
         };
         Block::open(block).and_then(|block| block.read(|_| true, encode));
+    }
+
+    fn encode_for_stream(&self, message: &MessageRef<'_>, follows_gap: bool, bytes: &mut Vec<u8>, out: &mut Vec<u8>) {
+        bytes.clear();
+        match follows_gap {
+            true => bytes.extend_from_slice(streams::page::after_gap(message).as_bytes()),
+            false => message.encode(bytes),
+        }
+        let options = self.item.with_form(Form::Message).options;
+        let recipients = vec![(self.subgroup, Recipient::Session { id: &self.name, options, group: 0 })];
+        codec::put(out, &ImportRecord::Message { bytes: Raw(&bytes[..]), recipients, is_will: false });
     }
 }
 
 fn encode_imported_messages(messages: &BlobContents, queues: &[Vec<ItemWithRecipient>]) -> Vec<u8> {
     let mut out = Vec::new();
     for (bytes, queues) in messages.iter().zip(queues) {
-        let recipients =
-            queues.iter().map(|ItemWithRecipient { item, subgroup, name, is_for_group }| match is_for_group {
+        let recipients = queues.iter().filter(|it| !it.follows_gap).map(
+            |ItemWithRecipient { item, subgroup, name, is_for_group, .. }| match is_for_group {
                 true => (*subgroup, Recipient::Group { key: name, affinity: item.affinity }),
                 false => (*subgroup, Recipient::Session { id: name, options: item.options, group: item.group }),
-            });
+            },
+        );
         if let Some(sealed) = queues.first().filter(|it| it.is_sealed()) {
             bytes.iter().filter(|_| sealed.item.form() != Form::Index).for_each(|it| sealed.encode_block(it, &mut out));
         } else if let Some(bytes) = bytes {
+            for stream in queues.iter().filter(|it| it.follows_gap) {
+                if let Ok(message) = mqtt::message::decode(bytes) {
+                    stream.encode_for_stream(&message, true, &mut Vec::new(), &mut out);
+                }
+            }
             let is_will = queues.iter().any(|ItemWithRecipient { item, .. }| (item.group, item.affinity) == (0, WILL));
             codec::put(
                 &mut out,

@@ -135,3 +135,8 @@ pub(crate) fn with_property(message: &MessageRef<'_>, name: &str, value: &str, b
     Property::User((name, value)).write(buffer);
     MessageRef { properties: Properties::from_trusted_bytes(buffer), expiry: None, ..*message }.to_message()
 }
+
+/// Returns the message with the mark that tells a reader of missing messages before it.
+pub fn after_gap(message: &MessageRef<'_>) -> Message {
+    with_property(message, GAP_PROPERTY, "true", &mut Vec::new())
+}

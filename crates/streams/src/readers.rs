@@ -17,7 +17,7 @@ use mqtt::Message;
 use crate::block::BLOCK_MESSAGES;
 use crate::cursor::Cursor;
 use crate::log::Log;
-use crate::page::{self, GAP_PROPERTY, Method, Page, ReadError, Request, with_property};
+use crate::page::{self, Method, Page, ReadError, Request};
 use tail::Tail;
 
 /// Maximum number of pages that are read at a time. It leaves most of the disk to the queues of sessions.
@@ -131,7 +131,7 @@ impl<L: Log, F: FnMut(Batch)> Readers<'_, L, F> {
     fn finish(&mut self, id: ReadId, mut messages: Vec<Message>) {
         let Some(Read { mut cursor, client, .. }) = self.close(id) else { return };
         let first = messages.first_mut().filter(|_| cursor.take_gap());
-        let marked = first.map(|it| *it = with_property(&it.view(), GAP_PROPERTY, "true", &mut Vec::new()));
+        let marked = first.map(|it| *it = page::after_gap(&it.view()));
         (self.answer)(Batch { id, messages, cursor, has_missed: marked.map(|()| client) });
     }
 

@@ -22,7 +22,13 @@ impl DivergedState {
             items.retain(|item| targets().all(|it| item.position >= it.applied_end(self.group, history_of(item))));
             number_twins(&mut items, targets().flat_map(|it| &it.sessions).map(|it| &it.source.items));
             items.retain(|item| item.stored.is_some_and(|it| it.blob.address >= self.fork.address));
-            import.add(QueueToImport { subgroup, client: queue_id(subgroup).into(), groups: BTreeMap::new(), items });
+            import.add(QueueToImport {
+                subgroup,
+                client: queue_id(subgroup).into(),
+                groups: BTreeMap::new(),
+                items,
+                follows_gap: false,
+            });
         }
         import
     }
