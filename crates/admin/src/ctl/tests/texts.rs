@@ -426,6 +426,11 @@ fn composed_cases(harness: &Harness) -> Vec<(&'static str, u8, String)> {
             0,
             format!("Remove the node from cluster successfully.\n{STATUS_LINE}"),
         ),
+        (
+            "cluster invite emqx@s4.emqx.io",
+            0,
+            format!("Invite the node successfully. It may join once, within a day.\n{STATUS_LINE}"),
+        ),
         ("cluster heal", 0, format!("Heal the cluster successfully.\n{STATUS_LINE}")),
         ("clients list", 0, format!("{CLIENT_LINE}{DISCONNECTED_LINE}")),
         ("modules unload emqx_mod_delayed", 0, "Module emqx_mod_delayed unloaded successfully.\n".into()),
