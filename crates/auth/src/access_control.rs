@@ -234,8 +234,8 @@ impl AccessControl {
 
     /// Closes a latch on this node. Returns true if it was open.
     pub fn close(&self, latch: Latch<'_>) -> bool {
-        let is_closed = self.lists().is_closed(latch);
-        !is_closed && self.lists.write().close(latch)
+        let is_closed = self.lists().latches.is_closed(latch);
+        !is_closed && self.lists.write().latches.close(latch)
     }
 
     /// Returns a read guard for the bans, users and ACL entries. Writers block until the guard is dropped.

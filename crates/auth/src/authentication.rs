@@ -304,7 +304,7 @@ impl Sources {
 
     /// True if the cluster has never had a user, a login source or a tenant.
     pub fn has_no_logins(&self) -> bool {
-        !self.has_external_logins() && !self.lists.read().is_closed(Latch::Logins)
+        !self.has_external_logins() && !self.lists.read().latches.is_closed(Latch::Logins)
     }
 
     /// Returns what to do about a failed login, unless the operator has set `allow_anonymous`. It tells nothing about the user.

@@ -19,8 +19,8 @@ impl Sources {
     /// True if `acl_nomatch = auto` denies for the clients of this tenant, or with `None` for all clients.
     pub fn is_acl_closed(&self, tenant: Option<&str>) -> bool {
         let lists = self.lists.read();
-        lists.is_closed(Latch::Acl(None))
-            || tenant.is_some_and(|_| lists.is_closed(Latch::Acl(tenant)))
+        lists.latches.is_closed(Latch::Acl(None))
+            || tenant.is_some_and(|_| lists.latches.is_closed(Latch::Acl(tenant)))
             || self.has_closing_acl_source()
     }
 

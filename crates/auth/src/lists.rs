@@ -36,8 +36,8 @@ pub use bans::{Ban, BanTarget};
 pub(crate) use digests::StoredDigest;
 use digests::{DIGEST, Digests};
 pub use kind::Kind;
-use latches::Latches;
-pub use latches::{LATCH, Latch};
+use kind::record_key;
+pub use latches::{LATCH, Latch, Latches};
 pub use table::FileError;
 pub use tenant_records::TenantRecord;
 use tenants::Tenants;
@@ -170,7 +170,7 @@ pub struct Lists {
     acl: ByName<Acl>,
     acl_lists: ByName<StoredList>,
     tenants: Tenants,
-    latches: Latches,
+    pub latches: Latches,
 }
 
 impl Lists {
@@ -239,7 +239,9 @@ impl Lists {
 
     /// True if there is an ACL entry, or a tenant has had an allowing one.
     pub(crate) fn has_acl_records(&self) -> bool {
-        !self.acl.0.is_empty() || !self.acl_lists.0.is_empty() || self.tenants_with_closed_acl().next().is_some()
+        !self.acl.0.is_empty()
+            || !self.acl_lists.0.is_empty()
+            || self.latches.tenants_with_closed_acl().next().is_some()
     }
 
     /// Returns the entries of one of a client's names. Of an unproved user name, only the denials count.
@@ -350,8 +352,8 @@ impl Lists {
         let [record, kind, name, rest @ ..] = words.as_slice() else { return None };
         let kind = Kind::parse(kind)?;
         match *record {
-            USER | TENANT if value.is_some() => _ = self.close(Latch::Logins),
-            ACCOUNT if value.is_some() => _ = self.close(Latch::Joins),
+            USER | TENANT if value.is_some() => _ = self.latches.close(Latch::Logins),
+            ACCOUNT if value.is_some() => _ = self.latches.close(Latch::Joins),
             _ => {}
         }
         match (*record, rest) {
@@ -408,7 +410,7 @@ impl Lists {
     /// Closes the ACL for the tenant of a stored name, or for all clients, if one of its new entries allows.
     fn close_acl_for<'a>(&mut self, name: &str, mut entries: impl Iterator<Item = &'a AclEntry>) {
         if entries.any(AclEntry::is_allowing) {
-            self.close(Latch::Acl(mqtt::tenant::of(name)));
+            self.latches.close(Latch::Acl(mqtt::tenant::of(name)));
         }
     }
 }
@@ -455,10 +457,6 @@ const ACL_ENTRY: &str = "right";
 /// The name of `hash` in the user or account of a tenant. A reader that does not know `tenant` must fail, or it would give the login
 /// the rights of the platform.
 const TENANT_HASH: &str = "tenant_hash";
-
-fn record_key(record: &str, kind: Kind, name: &str) -> Vec<u8> {
-    format!("{record}\0{}\0{name}", kind.as_str()).into_bytes()
-}
 
 impl AclEntry {
     pub(super) fn verdict(&self) -> Verdict {

@@ -127,7 +127,7 @@ impl<W: Write> ExportWriter<W> {
         self.write_rows_if_any("users", users)?;
         self.write_rows_if_any("acl_lists", acl_lists)?;
         self.write_rows_if_any("ban_rules", bans)?;
-        self.write_rows_if_any("latches1", lists.closed_latches().map(|latch| json!(latch.name())))?;
+        self.write_rows_if_any("latches1", lists.latches.closed_latches().map(|latch| json!(latch.name())))?;
         if let Some(text) = &self.acl_file {
             writeln!(self.out, "\"acl_file\":{},", json!(text))?;
         }

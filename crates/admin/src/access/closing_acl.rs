@@ -52,7 +52,7 @@ impl OpenAcl {
         };
         let (clients, subscriptions) =
             tokio::time::timeout(LISTING_TIME, lists).await.ok().flatten().unwrap_or_default();
-        let closed_tenants = access.lists().tenants_with_closed_acl().map(str::to_owned).collect();
+        let closed_tenants = access.lists().latches.tenants_with_closed_acl().map(str::to_owned).collect();
         Some(OpenAcl { namespace, closed_tenants, clients, subscriptions })
     }
 
@@ -61,7 +61,7 @@ impl OpenAcl {
         let (access, settings) = (node.access_control(), node.settings());
         super::latches::close_due(node);
         let is_for_all = access.sources().is_acl_closed(None);
-        let mut tenants = BTreeSet::from_iter(access.lists().tenants_with_closed_acl().map(str::to_owned));
+        let mut tenants = BTreeSet::from_iter(access.lists().latches.tenants_with_closed_acl().map(str::to_owned));
         tenants.retain(|name| !self.closed_tenants.contains(name) && self.namespace.includes(Some(name)));
         let usual_zone = settings.all_listeners().map(|it| &*it.zone).find(|zone| closes_by_itself(zone))?;
         (is_for_all || !tenants.is_empty()).then_some(())?;

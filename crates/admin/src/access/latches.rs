@@ -42,7 +42,7 @@ pub fn close_due(node: &Node) {
 async fn store(node: &Node) {
     close_due(node);
     let missing: Vec<_> =
-        node.access_control().lists().unstored_latches().map(|it| (it.key(), Some(b"{}".to_vec()))).collect();
+        node.access_control().lists().latches.unstored_latches().map(|it| (it.key(), Some(b"{}".to_vec()))).collect();
     if !missing.is_empty() {
         node.write_records_low_priority(missing).await;
     }

@@ -280,7 +280,8 @@ impl Sweep<'_> {
                 keys.push(SCHEMAS.key(name));
             }
         }
-        let closed = Vec::from_iter(self.node.access_control().lists().tenants_with_closed_acl().map(str::to_owned));
+        let closed =
+            Vec::from_iter(self.node.access_control().lists().latches.tenants_with_closed_acl().map(str::to_owned));
         keys.extend(
             closed.iter().filter(|name| self.tenants.contains_key(*name)).map(|name| Latch::Acl(Some(name)).key()),
         );

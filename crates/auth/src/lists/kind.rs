@@ -48,3 +48,7 @@ impl Kind {
         matches!(self, Kind::PeerHostNet | Kind::ClientIdRe | Kind::UsernameRe)
     }
 }
+
+pub(super) fn record_key(record: &str, kind: Kind, name: &str) -> Vec<u8> {
+    format!("{record}\0{}\0{name}", kind.as_str()).into_bytes()
+}

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Kind, Lists, record_key};
+use super::kind::{Kind, record_key};
 
 /// First word of the record key of every latch.
 pub const LATCH: &str = "latch1";
@@ -53,8 +53,9 @@ enum State {
     Stored,
 }
 
+/// The state of all latches on this node.
 #[derive(Default)]
-pub(super) struct Latches {
+pub struct Latches {
     logins: State,
     joins: State,
     acl: State,
@@ -87,21 +88,19 @@ impl Latches {
     }
 
     /// Applies the record of a latch. Only the deletion of a tenant removes one.
-    pub fn apply(&mut self, latch: Latch<'_>, value: Option<&[u8]>) {
+    pub(super) fn apply(&mut self, latch: Latch<'_>, value: Option<&[u8]>) {
         self.set(latch, if value.is_some() { State::Stored } else { State::Open });
     }
-}
 
-impl Lists {
     pub fn is_closed(&self, latch: Latch<'_>) -> bool {
-        self.latches.state(latch) != State::Open
+        self.state(latch) != State::Open
     }
 
     /// Closes a latch on this node. Returns true if it was open.
     pub fn close(&mut self, latch: Latch<'_>) -> bool {
         let was_open = !self.is_closed(latch);
         if was_open {
-            self.latches.set(latch, State::Closed);
+            self.set(latch, State::Closed);
         }
         if was_open && latch == Latch::Logins {
             self.close(Latch::Joins);
@@ -110,11 +109,11 @@ impl Lists {
     }
 
     pub fn tenants_with_closed_acl(&self) -> impl Iterator<Item = &str> {
-        self.latches.acl_of_tenants.keys().map(|tenant| &**tenant)
+        self.acl_of_tenants.keys().map(|tenant| &**tenant)
     }
 
     pub fn has_unstored_latch(&self) -> bool {
-        self.latches.unstored > 0
+        self.unstored > 0
     }
 
     pub fn closed_latches(&self) -> impl Iterator<Item = Latch<'_>> {
@@ -124,25 +123,25 @@ impl Lists {
 
     /// Returns the closed latches that still need their record.
     pub fn unstored_latches(&self) -> impl Iterator<Item = Latch<'_>> {
-        self.closed_latches().filter(|latch| self.latches.state(*latch) == State::Closed)
+        self.closed_latches().filter(|latch| self.state(*latch) == State::Closed)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Ban, User};
+    use crate::{Ban, Lists, User};
 
     #[test]
     fn the_first_user_closes_logins_and_joins_and_its_removal_opens_nothing() {
         let (mut lists, user) = (Lists::default(), User::key(Kind::Username, "ann"));
         lists.apply(&Ban::key(Kind::ClientId, "x"), Some(br#"{"by": "", "reason": "", "at": 1}"#));
         lists.apply(&user, None);
-        assert!(!lists.has_unstored_latch());
+        assert!(!lists.latches.has_unstored_latch());
         lists.apply(&user, Some(br#"{"hash": "x"}"#));
         lists.apply(&user, None);
-        assert!(lists.is_closed(Latch::Logins) && !lists.is_closed(Latch::Acl(None)));
-        assert_eq!(Vec::from_iter(lists.unstored_latches()), [Latch::Logins, Latch::Joins]);
+        assert!(lists.latches.is_closed(Latch::Logins) && !lists.latches.is_closed(Latch::Acl(None)));
+        assert_eq!(Vec::from_iter(lists.latches.unstored_latches()), [Latch::Logins, Latch::Joins]);
     }
 
     #[test]
@@ -152,8 +151,8 @@ mod tests {
             let mut lists = Lists::default();
             assert!(Lists::owns_key(&latch.key()));
             lists.apply(&latch.key(), Some(b"{}"));
-            assert_eq!(all.map(|it| lists.is_closed(it)), all.map(|it| it == latch));
-            assert!(!lists.close(latch) && !lists.has_unstored_latch());
+            assert_eq!(all.map(|it| lists.latches.is_closed(it)), all.map(|it| it == latch));
+            assert!(!lists.latches.close(latch) && !lists.latches.has_unstored_latch());
         }
     }
 }

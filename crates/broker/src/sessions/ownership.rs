@@ -23,6 +23,7 @@ use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::owner_checks::OwnerChecks;
 use crate::sessions::owner_checks::{OwnerCheck, OwnerQueryTarget};
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::resumed_rights::LoginChange;
 use crate::sessions::transit::SessionRequest;
 use crate::{Effects, Shard};
@@ -52,14 +53,6 @@ impl Shard {
     /// Takes the client ids that have passed the session owner check since the last call, in zones that detect flapping.
     pub fn take_checked_logins(&mut self) -> Vec<String> {
         std::mem::take(&mut self.sessions.owner_checks.passed)
-    }
-
-    /// Postpones the expiry of a replicated session whose client is refused: it would be connected otherwise.
-    pub fn hold_session(&mut self, id: &str) {
-        if self.sessions.outbox.has_raft_log() && self.sessions.outbox.may_have_session_or_will(id) {
-            let nobody = ConnAddress { shard: self.subscriptions.destination.number(), slot: 0, serial: 0 };
-            self.sessions.outbox.push_probe(nobody, id.into(), SessionProbe::Refused);
-        }
     }
 
     #[inline(never)]
@@ -134,7 +127,7 @@ impl Shard {
                 self.sessions.outbox.kept_denial(&check, &self.clients, &self.subscriptions, &self.permissions, fx)
         {
             fx.report_cut_off(id, operation, &filter);
-            self.hold_session(id);
+            self.sessions.outbox.hold_session(id);
             return self.reporter().refuse_waiting(check.waiting, Reason::NotAuthorized, fx);
         } else if checks_rights
             && self.permissions.asks_about_subscriptions(&pending.info.zone)
@@ -288,7 +281,7 @@ impl Shard {
             && check.keeps_denied_subscriptions(&self.clients)
         {
             fx.report_cut_off(&check.waiting.pending.info.client_id, answer.operation, &answer.topic);
-            self.hold_session(&check.waiting.pending.info.client_id);
+            self.sessions.outbox.hold_session(&check.waiting.pending.info.client_id);
             return self.reporter().refuse_waiting(check.waiting, Reason::NotAuthorized, fx);
         } else if change < LoginChange::Tenant {
             let certain = denied().filter(|answer| answer.failure.is_none());
@@ -333,6 +326,15 @@ impl Shard {
             if let Some(check) = self.sessions.owner_checks.take(serial) {
                 self.reporter().refuse_waiting(check.waiting, reason, fx);
             }
+        }
+    }
+}
+
+impl RaftOutbox {
+    /// Postpones the expiry of a replicated session whose client is refused: it would be connected otherwise.
+    pub(crate) fn hold_session(&mut self, id: &str) {
+        if self.has_raft_log() && self.may_have_session_or_will(id) {
+            self.push_probe(ConnAddress { shard: 0, slot: 0, serial: 0 }, id.into(), SessionProbe::Refused);
         }
     }
 }

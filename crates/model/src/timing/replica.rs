@@ -193,3 +193,6 @@ pub const GROWTH_HALF_LIFE_MS: u64 = 1_000;
 pub const EFFECT_MS: u64 = 5_000;
 /// Number of filters that add one millisecond to the pause between two lists of admission weights.
 pub const WEIGHTS_PER_MS: u64 = 100;
+/// The expiry in seconds of a session whose client a stricter default may have refused (ADR 0164). The odd second tells it from
+/// the expiry of a zone.
+pub const HELD_SECS: u32 = 30 * 86_400 + 1;

@@ -91,7 +91,7 @@ impl Control {
     fn admission_of(&self, peer: &Peer, is_near: bool) -> Admission {
         // A joining node does not know yet whether its new cluster has a login.
         let is_joining = self.machine.node.awaits_map(ACCESS);
-        let is_closed = is_joining || self.shared.access_control.lists().is_closed(auth::Latch::Joins);
+        let is_closed = is_joining || self.shared.access_control.lists().latches.is_closed(auth::Latch::Joins);
         let listing = self.io().discovery.listing_of(&peer.name);
         match self.machine.node.admission_of(peer, Circumstances { is_near, is_closed, listing }) {
             Admission::AsGuest | Admission::Refused(_) if is_joining => Admission::Refused(Cause::JoinInProgress),

@@ -202,7 +202,7 @@ impl Control {
                 machine.input(|node, now, fx| node.dial_failed(dial, cause, now, fx))
             }
             ControlMessage::LinkBytes { link, bytes } => {
-                let is_closed = self.shared.access_control.lists().is_closed(auth::Latch::Joins);
+                let is_closed = self.shared.access_control.lists().latches.is_closed(auth::Latch::Joins);
                 machine.input(|node, now, fx| {
                     node.set_closed(is_closed, fx);
                     node.receive(link, &bytes, now, fx);

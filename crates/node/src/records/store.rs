@@ -238,7 +238,7 @@ impl RecordStore {
             return;
         }
         let change = self.lists.write().apply_shared(&shared_key, shared.as_ref());
-        if !self.changed_kinds.contains(auth::LATCH) && self.lists.read().has_unstored_latch() {
+        if !self.changed_kinds.contains(auth::LATCH) && self.lists.read().latches.has_unstored_latch() {
             self.changed_kinds.insert(auth::LATCH.into());
         }
         match change {

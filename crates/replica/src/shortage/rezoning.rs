@@ -10,6 +10,7 @@ use consensus::{Now, codec};
 use model::access::Approval;
 use model::ending::zone_expiry_secs;
 use model::ownership::LoginProof;
+use model::timing::replica::HELD_SECS;
 use model::{Gateway, QueueLimitSource};
 use mqtt::Version;
 
@@ -24,10 +25,6 @@ use crate::session::Session;
 const STEP_SLOTS: u32 = 4_096;
 const STEP_BYTES: usize = 256 << 10;
 const STEP_READERS: usize = 256;
-
-/// The expiry in seconds of a session whose client a stricter default may have refused (ADR 0164). The odd second tells it from
-/// the expiry of a zone.
-const HELD_SECS: u32 = 30 * 86_400 + 1;
 
 /// The requests of one step, and the number of sessions for which it has read the ACL.
 #[derive(Default)]

@@ -211,10 +211,8 @@ impl Worker {
             self.report_authenticated(at, login, client_id, reason, None);
         }
         self.send_connack_refusal(at, login, client_id, reason, now);
-        self.shard.count_denied_connect(reason);
-        if has_failed && !login.effective_connect().clean_start {
-            self.shard.hold_session(client_id);
-        }
+        let resumes = has_failed && !login.effective_connect().clean_start;
+        self.shard.count_denied_connect(reason, resumes.then_some(client_id.as_str()));
         self.effects.record_client_history(client_id, PastEventKind::Refused(reason), peer);
         if has_failed || advice.is_some() {
             tracing::warn!(clientid = client_id, username, %peer, reason = reason.name(), advice, "a login failed");
