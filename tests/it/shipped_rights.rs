@@ -18,6 +18,10 @@ fn is_tolerated_until_it_has_worked(name: &str, lines: &str, key: &str, mut set_
     fs::write(node.root.join("etc/acl.conf"), "{deny, all, publish, [\"closed\"]}.\n{allow, all}.").unwrap();
     let (plugin, key) = (format!("emqx_auth_{name}"), format!("auth.{name}.{key}"));
     let mut text = fs::read_to_string(node.root.join(format!("etc/plugins/{plugin}.conf"))).unwrap();
+    // The file of EMQ X 4.4 has the standard requests as lines.
+    for request in ["auth_req.url", "acl_req.url", "auth_query", "super_query", "acl_query", "auth_cmd", "acl_cmd"] {
+        text = text.replace(&format!("# auth.{name}.{request} ="), &format!("auth.{name}.{request} ="));
+    }
     text.extend(lines.lines().map(|line| format!("\nauth.{name}.{line}")));
     let reload = |node: &Node, text: &str| {
         configure(node, &plugin, text);

@@ -51,11 +51,12 @@ fn check_logins(mut node: Node) {
     assert_eq!(topic_of("ann"), "t");
     node.logs("the tenant from a back end is ignored");
 
+    ctl(&node, "conf set tenants.required false").ok();
     ctl(&node, "conf set tenants.attribute tenant").ok();
     assert_eq!(["ann", "bob", "plain"].map(&mut topic_of), ["$tenants/acme/t", "$tenants/bolt/t", "t"]);
     assert!(!may_subscribe(&mut device(&node, "plain", "d").open(), "$tenants/#"));
     ctl(&node, "tenants suspend bolt").ok();
-    ctl(&node, "conf set tenants.required true").ok();
+    ctl(&node, "conf set tenants.required auto").ok();
     assert_eq!(["lost", "empty", "bob", "plain"].map(|user| device(&node, user, "d").refused()), [NOT_AUTHORIZED; 4]);
     assert_eq!(["ann", "root"].map(&mut topic_of), ["$tenants/acme/t", "t"]);
 }

@@ -92,7 +92,8 @@ fn an_installation_with_a_web_service_goes_on() {
 fn the_result_of_an_answer_decides_and_all_else_passes_on() {
     let (node, mut service) = with_service(
         r#"authentication = [
-             { mechanism = password_based, backend = http, method = get, url = "SERVICE/echo", body.say = "${password}" }
+             { mechanism = password_based, backend = http, method = get, url = "SERVICE/echo", body.say = "${password}"
+               body.user = "${username}" }
              { mechanism = password_based, backend = built_in_database, bootstrap_file = "etc/none.csv" }
            ]
            authorization { no_match = deny, cache.enable = false, sources = [
