@@ -104,6 +104,7 @@ impl ClientProfile {
 
 /// The answer of a back end to an authentication request.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "most answers allow, and none is kept")]
 pub enum LoginAnswer {
     Allow(Grant),
     Deny(Denial),

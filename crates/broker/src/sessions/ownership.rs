@@ -23,8 +23,8 @@ use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::owner_checks::OwnerChecks;
 use crate::sessions::owner_checks::{OwnerCheck, OwnerQueryTarget};
-use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::resumed_rights::LoginChange;
+use crate::sessions::state::ShardSessions;
 use crate::sessions::transit::SessionRequest;
 use crate::{Effects, Shard};
 
@@ -127,7 +127,7 @@ impl Shard {
                 self.sessions.outbox.kept_denial(&check, &self.clients, &self.subscriptions, &self.permissions, fx)
         {
             fx.report_cut_off(id, operation, &filter);
-            self.sessions.outbox.hold_session(id);
+            self.sessions.hold_session(id);
             return self.reporter().refuse_waiting(check.waiting, Reason::NotAuthorized, fx);
         } else if checks_rights
             && self.permissions.asks_about_subscriptions(&pending.info.zone)
@@ -281,7 +281,7 @@ impl Shard {
             && check.keeps_denied_subscriptions(&self.clients)
         {
             fx.report_cut_off(&check.waiting.pending.info.client_id, answer.operation, &answer.topic);
-            self.sessions.outbox.hold_session(&check.waiting.pending.info.client_id);
+            self.sessions.hold_session(&check.waiting.pending.info.client_id);
             return self.reporter().refuse_waiting(check.waiting, Reason::NotAuthorized, fx);
         } else if change < LoginChange::Tenant {
             let certain = denied().filter(|answer| answer.failure.is_none());
@@ -330,11 +330,11 @@ impl Shard {
     }
 }
 
-impl RaftOutbox {
+impl ShardSessions {
     /// Postpones the expiry of a replicated session whose client is refused: it would be connected otherwise.
     pub(crate) fn hold_session(&mut self, id: &str) {
-        if self.has_raft_log() && self.may_have_session_or_will(id) {
-            self.push_probe(ConnAddress { shard: 0, slot: 0, serial: 0 }, id.into(), SessionProbe::Refused);
+        if self.outbox.has_raft_log() && self.outbox.may_have_session_or_will(id) {
+            self.outbox.push_probe(ConnAddress { shard: 0, slot: 0, serial: 0 }, id.into(), SessionProbe::Refused);
         }
     }
 }

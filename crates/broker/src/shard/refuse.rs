@@ -14,7 +14,7 @@ impl Shard {
     /// Counts a client that the driver has refused for this reason. `resumed` is the client id of a failed login without a clean start.
     pub fn count_denied_connect(&mut self, reason: Reason, resumed: Option<&str>) {
         if let Some(id) = resumed {
-            self.sessions.outbox.hold_session(id);
+            self.sessions.hold_session(id);
         }
         self.reporter().count_connect();
         self.reporter().count_refused();
