@@ -227,6 +227,14 @@ const CASES: &[(&str, u8, &str)] = &[
     ("admins add night short", 1, "Error: The password length: 8-64\n"),
     ("admins add night short remark", 1, "Error: The password length: 8-64\n"),
     ("admins passwd night another-one-2", 1, "Error: Username Not Found\n"),
+    (
+        "admins password",
+        1,
+        "Error: this host has no such password, as another one was chosen or no node has started here. \
+         `flockmq admins password reset` makes a new one\n",
+    ),
+    ("admins password reset", 1, "Error: Username Not Found\n"),
+    ("admins password reset night", 1, "Error: Username Not Found\n"),
     ("admins del night", 1, "Error: Username Not Found\n"),
     ("acl list username", 0, ACL_LINES),
     ("acl list _all", 0, ACL_LINES),
