@@ -384,7 +384,7 @@ fn an_export_comes_back_as_it_was() {
         })
         .unwrap();
     let text = String::from_utf8(text).unwrap();
-    assert_eq!(count.load(Ordering::Relaxed), 7);
+    assert_eq!(count.load(Ordering::Relaxed), 10, "six records, the three latches that they close, and a message");
     assert!(text.contains(r#""who":{"peerhost":[49,48,46,48,46,48,46,49]}"#), "as in 4.4: {text}");
     assert!(text.find("\"old\"") < text.find("\"new\""), "4.4 takes the last one for the newest: {text}");
 
