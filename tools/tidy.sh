@@ -31,7 +31,7 @@ discovery: cluster config platform net
 security: config net auth
 sso: config net auth
 emqx4: mqtt config auth
-emqx5: mqtt broker config auth emqx4 rules integration
+emqx5: mqtt broker config platform auth emqx4 rules integration
 mosquitto: mqtt broker config auth emqx4
 node: mqtt cluster consensus broker control store config platform net auth discovery
 observe: mqtt cluster broker store config platform net auth node

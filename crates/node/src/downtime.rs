@@ -37,8 +37,8 @@ pub async fn record_last_run(data_dir: PathBuf, clock: &Clock) {
         let (file, Uptime { boot, ms }) = (data_dir.join(FILE), host_uptime());
         let text = format!("{} {boot} {ms}\n", clock.steady_epoch().0);
         // If the write fails, the older file remains, and less of the next downtime counts.
-        let _ =
-            platform::task::spawn_blocking(move || crate::atomic_file::write_atomically(&file, text.as_bytes())).await;
+        let _ = platform::task::spawn_blocking(move || platform::atomic_file::write_atomically(&file, text.as_bytes()))
+            .await;
         tokio::time::sleep(NOTE_EVERY).await;
     }
 }

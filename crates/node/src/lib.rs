@@ -2,7 +2,6 @@
 
 pub mod acl_file;
 pub mod alarms;
-pub mod atomic_file;
 pub mod control;
 mod cut_off;
 pub mod delayed;

@@ -2,6 +2,7 @@
 
 pub mod abort_on_panic;
 pub mod allocator;
+pub mod atomic_file;
 pub mod background;
 pub mod cgroup;
 mod clock;

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use auth::passwords::{quick_hash, verify};
-use node::atomic_file::write_atomically;
 use node::{Node, RecordKind};
+use platform::atomic_file::write_atomically;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::{Mutex, MutexGuard};

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use node::atomic_file::write_atomically;
 use node::{Node, RecordKind};
+use platform::atomic_file::write_atomically;
 use serde_json::json;
 
 use super::accounts::random_secret;

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use node::atomic_file::write_atomically;
+use platform::atomic_file::write_atomically;
 use serde_json::{Value, json};
 
 use super::options::{EvacuationOptions, Options};

@@ -7,8 +7,8 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use node::atomic_file::write_atomically;
 use parking_lot::Mutex;
+use platform::atomic_file::write_atomically;
 
 use super::{LoadHistory, Timeline, UnsavedChanges};
 
@@ -66,8 +66,7 @@ impl HistoryFile {
     fn replace(&mut self, all: impl IntoIterator<Item = (String, Timeline)>) -> io::Result<()> {
         let bytes = encode_json_lines(all)?;
         self.compact_bytes = bytes.len() as u64;
-        // On failure, delete the temporary file, so that it does not use up the last space of a full disk.
-        write_atomically(&self.path, &bytes).inspect_err(|_| drop(fs::remove_file(self.path.with_extension("new"))))
+        write_atomically(&self.path, &bytes)
     }
 }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 use auth::{AccountKind, Sources};
 use axum::Router;
 use config::{EnabledList, EnabledState, ReloadSection, Settings};
-use node::atomic_file::write_atomically;
+use platform::atomic_file::write_atomically;
 use tokio::sync::mpsc;
 
 use crate::plugins::handle::{ModuleChange, ModuleChangeResult, ModuleList, Request};

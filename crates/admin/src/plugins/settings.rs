@@ -6,7 +6,7 @@ use std::sync::Arc;
 use auth::Sources;
 use config::secrets::concealed_value;
 use config::{BACK_ENDS, ChangeEffect, ClusterValues, Difference, ReloadSection, Settings, cluster_values};
-use node::atomic_file::write_atomically;
+use platform::atomic_file::write_atomically;
 use serde_json::json;
 
 use super::handle::{ApplyMode, SettingsJob};

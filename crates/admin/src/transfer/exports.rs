@@ -95,10 +95,8 @@ impl Exports {
             out.flush()?;
             let file = out.get_ref();
             file.set_modified(UNIX_EPOCH + Duration::from_secs(at))?;
-            file.sync_all()?;
             let size = file.metadata()?.len();
-            fs::rename(&unfinished, &path)?;
-            File::open(&dir)?.sync_all()?;
+            platform::atomic_file::rename(&unfinished, &path)?;
             Ok(Export { name: name.to_owned(), size, written_at: at })
         });
         if written.is_err() {

@@ -6,8 +6,8 @@ use std::io;
 use std::ops::Bound;
 use std::path::Path;
 
-use node::atomic_file::write_atomically;
 use node::tenants::NodeUsage;
+use platform::atomic_file::write_atomically;
 use serde::{Deserialize, Serialize};
 
 /// The name has the number of the format.

@@ -133,7 +133,9 @@ fn export_command(call: &mut CommandCall<'_>) -> Outcome {
         let (from, to) = (path, dir.join(&file.filename));
         let moved = std::fs::create_dir_all(dir)
             .and_then(|()| std::fs::copy(&from, &to))
-            .and_then(|_| std::fs::remove_file(&from));
+            .and_then(|_| std::fs::File::open(&to)?.sync_all())
+            .and_then(|()| platform::atomic_file::sync_parent(&to))
+            .and_then(|()| std::fs::remove_file(&from));
         moved.map_err(|error| {
             let why = format!("{} cannot be moved to {}: {error}", from.display(), dir.display());
             Failure::message("failed", &why, format!("{why}\n"))

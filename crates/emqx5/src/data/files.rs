@@ -4,9 +4,8 @@
 //! that text is written beside it.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use auth::passwords::scheme;
@@ -163,16 +162,9 @@ pub fn prefer_own(path: &Path) -> Result<Placed, String> {
 
 /// Writes a file that only the node's user can read, whole or not at all.
 pub(super) fn write_atomically(path: &Path, content: &[u8]) -> Result<(), String> {
-    let (new, dir) = (with_ending(path, ".new"), path.parent().unwrap_or(Path::new(".")));
-    let write = || {
-        fs::create_dir_all(dir)?;
-        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        fs::rename(&new, path)?;
-        File::open(dir)?.sync_all()
-    };
-    write().map_err(|error| format!("{} cannot be written: {error}", path.display()))
+    let written = fs::create_dir_all(path.parent().unwrap_or(Path::new(".")))
+        .and_then(|()| platform::atomic_file::write_atomically(path, content));
+    written.map_err(|error| format!("{} cannot be written: {error}", path.display()))
 }
 
 fn with_ending(path: &Path, ending: &str) -> PathBuf {

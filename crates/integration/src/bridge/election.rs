@@ -113,7 +113,9 @@ impl StartMarker {
     pub async fn write(&mut self, text: String) {
         self.text = Some(text.clone());
         let path = self.path.clone();
-        if let Ok(Err(why)) = spawn_blocking(|| std::fs::write(path, text)).await {
+        if let Ok(Err(why)) =
+            spawn_blocking(move || platform::atomic_file::write_atomically(&path, text.as_bytes())).await
+        {
             tracing::warn!(file = %self.path.display(), %why, "a node cannot note that its bridges may connect");
         }
     }

@@ -4,9 +4,9 @@
 //! The certificates are created where none exist, and replaced when they have expired. An operator's files are never changed.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::net::IpAddr;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::Path;
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
@@ -15,6 +15,7 @@ use openssl::asn1::Asn1Time;
 use openssl::pkey::{Id, PKey};
 use openssl::rsa::Rsa;
 use openssl::x509::X509;
+use platform::atomic_file;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
     KeyUsagePurpose, SanType,
@@ -86,7 +87,7 @@ fn create_with(dir: &Path, names: &[String], kind: KeyKind) -> io::Result<bool> 
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => fs::DirBuilder::new().recursive(true).mode(0o755).create(staging)?,
     }
-    let made = write_certificates(staging, names, kind).and_then(|()| fs::rename(staging, dir));
+    let made = write_certificates(staging, names, kind).and_then(|()| atomic_file::rename(staging, dir));
     if made.is_err() {
         let _ = fs::remove_dir_all(staging);
     }
@@ -109,7 +110,7 @@ pub fn add_if_missing(dir: &Path, names: &[String]) -> io::Result<bool> {
     }
     create_if_missing(&staging, names)?;
     for file in files.into_iter().filter(|file| staging.join(file).exists()) {
-        fs::rename(staging.join(file), dir.join(file))?;
+        atomic_file::rename(&staging.join(file), &dir.join(file))?;
     }
     fs::remove_dir(staging).map(|()| true)
 }
@@ -139,7 +140,7 @@ pub fn renew(dir: &Path, names: &[String], kind: KeyKind) -> io::Result<()> {
                 fs::set_permissions(staging.join(file), was.permissions())?;
                 fs::copy(&path, old.find(|it| !it.exists()).unwrap_or_default())?;
             }
-            fs::rename(staging.join(file), path)?;
+            atomic_file::rename(&staging.join(file), &path)?;
         }
     }
     fs::remove_dir_all(staging)
@@ -166,8 +167,7 @@ fn write_certificates(dir: &Path, names: &[String], kind: KeyKind) -> io::Result
 }
 
 fn write(dir: &Path, name: &str, mode: u32, text: &str) -> io::Result<()> {
-    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(dir.join(name))?;
-    file.write_all(text.as_bytes())
+    atomic_file::write_with_mode(&dir.join(name), text.as_bytes(), mode)
 }
 
 fn base_cert_params(name: &str) -> CertificateParams {

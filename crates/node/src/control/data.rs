@@ -10,11 +10,11 @@ use cluster::{MapId, Records};
 use parking_lot::lock_api::ArcRwLockWriteGuard;
 use parking_lot::{RawRwLock, RwLock};
 use platform::Clock;
+use platform::atomic_file::{sync_parent, write_atomically};
 use platform::disk::Disk;
 
 use super::state_file::{self, STATE_FILE};
 use super::wire_ids::{ACCESS, REGISTRATIONS, RETAINED};
-use crate::atomic_file::write_atomically;
 use crate::delayed::DelayedStore;
 use crate::migration::MigratedData;
 use crate::records::RecordStore;
@@ -157,7 +157,7 @@ impl NodeData {
         create_and_fill_dir(&self.backup_dir().join(Clock::epoch().0.to_string()), |dir| {
             let state = self.dir.join(STATE_FILE);
             if state.exists() {
-                std::fs::copy(&state, dir.join(STATE_FILE))?;
+                write_atomically(&dir.join(STATE_FILE), &std::fs::read(&state)?)?;
             }
             let mut records = Vec::new();
             self.retained.read().scan(None, &mut |_, _, value| {
@@ -184,7 +184,7 @@ impl NodeData {
 /// `fill` fails, the directory is removed to free the space for the next attempt.
 fn create_and_fill_dir(dir: &Path, fill: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    fill(dir).inspect_err(|_| {
+    fill(dir).and_then(|()| dir.ancestors().take(2).try_for_each(sync_parent)).inspect_err(|_| {
         // Ignore errors of the cleanup, so that the error of `fill` is reported.
         let _ = std::fs::remove_dir_all(dir);
     })

@@ -7,8 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
 use platform::Clock;
-
-use crate::atomic_file::write_atomically;
+use platform::atomic_file::write_atomically;
 
 /// File names of the membership state and of its copy, in the data directory.
 pub const STATE_FILE: &str = "cluster.state";

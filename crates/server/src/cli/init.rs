@@ -3,9 +3,8 @@
 mod program;
 pub(super) mod secure;
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
 use std::path::Path;
+use std::{fs, io};
 
 use super::Installation;
 use config::shipped;
@@ -52,17 +51,11 @@ fn write_etc(root: &Path) -> Result<WrittenFiles, String> {
         if let Some(parent) = file.parent() {
             fs::create_dir_all(parent).map_err(failed)?;
         }
-        match OpenOptions::new().write(true).create_new(true).open(&file) {
-            Ok(mut new) => {
-                new.write_all(text.as_bytes()).map_err(failed)?;
-                files.written += 1;
-            }
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                if fs::read(&file).map_err(failed)? != text.as_bytes() {
-                    files.kept.push(path);
-                }
-            }
-            Err(error) => return Err(failed(error)),
+        if file.symlink_metadata().is_err() {
+            platform::atomic_file::write_with_mode(&file, text.as_bytes(), 0o666).map_err(failed)?;
+            files.written += 1;
+        } else if fs::read(&file).map_err(failed)? != text.as_bytes() {
+            files.kept.push(path);
         }
     }
     Ok(files)

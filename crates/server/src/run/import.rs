@@ -97,9 +97,10 @@ pub(super) fn check_no_import_pending(settings: &Settings) -> Result<(), String>
 pub fn import(settings: &Settings, data: &ImportedData) -> Result<RecordCounts, String> {
     let dir = &settings.node.data_dir;
     let failed = |error: io::Error| format!("{} cannot be written: {error}", dir.display());
-    fs::write(dir.join(UNFINISHED), "").map_err(failed)?;
+    platform::atomic_file::write_atomically(&dir.join(UNFINISHED), b"").map_err(failed)?;
     let stored = import_with_sessions(settings, data, &[])?;
-    fs::remove_file(dir.join(UNFINISHED)).map_err(failed)?;
+    let marker = dir.join(UNFINISHED);
+    fs::remove_file(&marker).and_then(|()| platform::atomic_file::sync_parent(&marker)).map_err(failed)?;
     Ok(stored)
 }
 

@@ -57,11 +57,13 @@ impl RemoteFilterFile {
             return;
         }
         self.filters = filters.clone();
-        let (path, draft) = (self.path.clone(), self.path.with_extension("new"));
+        let path = self.path.clone();
         let write = move || {
             path.parent().map(fs::create_dir_all).transpose()?;
-            fs::write(&draft, serde_json::to_vec(&SavedFilters { format: FORMAT, filters })?)?;
-            fs::rename(draft, path)
+            platform::atomic_file::write_atomically(
+                &path,
+                &serde_json::to_vec(&SavedFilters { format: FORMAT, filters })?,
+            )
         };
         if let Ok(Err(why)) = spawn_blocking(write).await {
             tracing::warn!(file = %self.path.display(), %why, "the subscriptions at another broker cannot be noted");

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
 
-use platform::Clock;
+use platform::{Clock, atomic_file};
 
 use super::old_data::OldDataDir;
 
@@ -148,22 +148,19 @@ impl FileContent {
         if let Some(dir) = file.parent() {
             fs::create_dir_all(dir)?;
         }
-        let mut new = file.as_os_str().to_owned();
-        new.push(".new");
-        match fs::remove_file(&new) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
         match self {
-            FileContent::Link(target) => symlink(target, &new)?,
+            FileContent::Link(target) => {
+                let mut new = file.as_os_str().to_owned();
+                new.push(".new");
+                let _ = fs::remove_file(&new);
+                symlink(target, &new)?;
+                fs::rename(&new, file).and_then(|()| atomic_file::sync_parent(file))
+            }
             FileContent::Bytes { bytes, mode } => {
-                // Keys are never readable by others, not even for a moment.
-                let file = fs::OpenOptions::new().write(true).create_new(true).mode(*mode).open(&new);
-                file?.write_all(bytes)?;
-                fs::set_permissions(&new, fs::Permissions::from_mode(*mode))?;
+                atomic_file::write_with_mode(file, bytes, *mode)?;
+                fs::set_permissions(file, fs::Permissions::from_mode(*mode))
             }
         }
-        fs::rename(&new, file)
     }
 }
 

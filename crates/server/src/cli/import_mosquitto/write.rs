@@ -2,13 +2,14 @@
 //!
 //! The new files are first written beside the old ones. Then come the marker, the renames, the data, and the removal of the marker.
 
-use std::fs::{self, File, OpenOptions, Permissions};
+use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown, fchown};
 use std::path::{Path, PathBuf};
 
 use config::Settings;
 use mosquitto::Conversion;
+use platform::atomic_file::{sync_parent, write_atomically};
 
 use super::super::installation::Installation;
 use super::super::lock::{self, DataLock, LockError};
@@ -132,7 +133,7 @@ impl StagedImport {
         if conversion.plugins.get("emqx_bridge_mqtt") == Some(&true) {
             // The bridges of a new node wait until it has joined a cluster. This node is the first of its cluster.
             let marker = self.data_dir.join(integration::bridge::START_MARKER);
-            fs::write(&marker, "").map_err(write_error(&marker))?;
+            write_atomically(&marker, b"").map_err(write_error(&marker))?;
         }
         let finished = self.data_dir.join(FINISHED);
         let renamed = fs::rename(self.data_dir.join(UNFINISHED), &finished);
@@ -200,10 +201,6 @@ fn create_parents(file: &Path, node: Owner, created: &mut Vec<PathBuf>) -> io::R
     }
     fs::set_permissions(dir, Permissions::from_mode(0o750))?;
     sync_parent(dir)
-}
-
-fn sync_parent(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
 }
 
 fn write_error(path: &Path) -> impl Fn(io::Error) -> String {

@@ -13,7 +13,7 @@ pub(super) fn copy_program(root: &Path) -> io::Result<()> {
         let new: PathBuf = bin.join(".emqx.new");
         fs::copy(program, &new)?;
         fs::set_permissions(&new, fs::Permissions::from_mode(0o755))?;
-        fs::rename(new, &to)?;
+        platform::atomic_file::rename(&new, &to)?;
     }
     ["emqx_ctl", "flockmq"].iter().try_for_each(|name| match symlink("emqx", bin.join(name)) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),

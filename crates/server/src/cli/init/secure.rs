@@ -115,5 +115,5 @@ fn create_installation(dir: &Path, host: &Host, new_files: &[NewFile]) -> Result
         files::create_private_dir(&staging.join(name)).map_err(failed)?;
     }
     new_files.iter().try_for_each(|file| file.write(&staging))?;
-    super::program::copy_program(&staging).and_then(|()| fs::rename(&staging, &root)).map_err(failed)
+    super::program::copy_program(&staging).and_then(|()| platform::atomic_file::rename(&staging, &root)).map_err(failed)
 }

@@ -61,8 +61,7 @@ impl NewFile {
             file.set_permissions(old.permissions())?;
         }
         file.write_all(&self.bytes)?;
-        file.sync_all()?;
-        fs::rename(staging, path)
+        platform::atomic_file::rename(&staging, path)
     }
 }
 
