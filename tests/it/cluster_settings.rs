@@ -205,7 +205,8 @@ fn sighup_applies_all_files_or_none() {
     node.logs("the files were read again");
     assert_eq!(client.publish_with("long", "x", 1, false, vec![]), 0x87);
     node.routes_nowhere("denied");
-    node.client("other").publish_with("kept", "123", 1, true, vec![]);
+    assert_eq!(node.client("other").publish_with("kept", "123", 1, true, vec![]), 0x97);
+    node.client("other").publish("kept", "123", 1);
     assert_eq!(client.message().line(), "kept 123");
     assert_eq!(node.retained(), ["long"]);
     let entry = r#"{"name":"acl_nomatch","old":"allow","new":"deny","effect":"live"}"#;

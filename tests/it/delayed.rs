@@ -92,7 +92,8 @@ fn invalid_and_too_many_delayed_messages_are_refused() {
         assert_eq!(client.publish_with(topic, "x", 1, false, vec![]), code, "{topic}");
     }
     let mut old = node.connect("old").level(Level::V311).open();
-    old.publish("$delayed/x/t", "x", 1);
+    old.send_publish("$delayed/x/t", b"x", 1, false, vec![]);
+    assert_eq!(old.ended(), None, "a PUBACK would pass for an acceptance");
     client.publish("end", "end", 1);
     assert!(client.lines_until("end").is_empty());
 }
@@ -126,8 +127,16 @@ fn the_right_to_publish_applies_to_delayed_messages() {
 }
 
 #[test]
-fn without_the_module_delayed_is_a_plain_topic() {
+fn messages_are_delayed_until_a_command_unloads_the_module() {
     let mut node = Node::new();
+    // Release 0.6 wrote this line without being asked.
+    fs::write(node.root.join("data/loaded_modules"), "{emqx_mod_delayed, false}.\n").unwrap();
+    node.start();
+    let mut client = node.client("c");
+    client.subscribe("t", 1).publish("$delayed/0/t", "later", 1);
+    assert_eq!(client.message().line(), "t later");
+    node.ctl(&["modules", "unload", "emqx_mod_delayed"]).ok();
+    node.stop();
     node.start();
     let mut client = node.client("c");
     client.subscribe("$delayed/#", 1);

@@ -126,14 +126,13 @@ fn messages_beyond_a_limit_are_reported_with_their_publisher() {
         ("zone.external.quota.conn_messages_routing", "3,1h"),
         ("zone.external.max_packet_size", "1KB"),
         ("retainer.max_payload_size", "10"),
-        ("loaded_modules", "emqx_mod_delayed"),
         ("module.delayed.max_delayed_messages", "1"),
     ]);
     let publish = |client: &mut Client, topic: &str| client.publish_with(topic, "x", 1, false, vec![]);
     let mut greedy = node.client("greedy");
     assert_eq!([(); 5].map(|()| publish(&mut greedy, "t"))[3..], [0x97, 0x97]);
     until("both are counted", || names(node, "messages_refused/quota", "greedy")["count"] == 2);
-    node.client("keeper").retain("t", "more than ten bytes");
+    assert_eq!(node.client("keeper").publish_with("t", "more than ten bytes", 1, true, vec![]), 0x97);
     assert_eq!(names(node, "messages_refused/retained", "keeper")["count"], 1, "$SYS does not count");
     let mut planner = node.client("planner");
     assert_eq!(["$delayed/60/t", "$delayed/60/t", "$delayed/x/t"].map(|to| publish(&mut planner, to)), [0, 0x97, 0x90]);

@@ -80,6 +80,32 @@ fn retained_delayed_and_presence_messages_follow_their_switches() {
 }
 
 #[test]
+fn a_retained_message_is_stored_or_refused() {
+    let mut node = Node::new();
+    node.set("mqtt.max_packet_size", "10MB");
+    node.set("retainer.max_retained_messages", "1000");
+    node.start();
+    let (mut client, large) = (node.client("c"), "n".repeat(2_000_000));
+    ["old", large.as_str()].into_iter().for_each(|payload| client.retain("firmware", payload));
+    let value = || node.client("reader").subscribe("firmware", 1).message().text();
+    assert!(value() == large);
+
+    let post = |topics: &str, payload: &str| {
+        let body = json!({"topics": topics, "payload": payload, "qos": 1, "retain": true}).to_string();
+        send(&node, API, "admin:public", "POST /api/v4/mqtt/publish", &body).json()["code"] == 0
+    };
+    assert!(!post(&Vec::from_iter((0..1000).map(|n| n.to_string())).join(","), "x"), "together they are too many");
+    crate::live::set(&node, "retainer.max_payload_size", "4");
+    assert!(post("firmware", "fits") && !post("firmware", "too long"));
+    assert_eq!([1, 2].map(|qos| client.publish_with("firmware", "too long", qos, true, vec![])), [0x97; 2]);
+    let mut old = node.connect("old").level(crate::client::Level::V311).open();
+    old.send_publish("firmware", b"too long", 1, true, vec![]);
+    assert_eq!(old.ended(), None);
+    assert_eq!(value(), "fits");
+    assert_eq!(node.retained(), ["firmware"]);
+}
+
+#[test]
 fn http_ports_and_their_accounts_follow_their_plugins() {
     let mut node = Node::new();
     node.start();

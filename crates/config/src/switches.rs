@@ -10,8 +10,9 @@ use crate::erlang_term::{self, Term, quote_atom};
 use crate::foreign_file::{self, ExpectedFormat};
 
 /// Modules and plugins that are enabled even if listed as `false`, until a command unloads them. They have no effect until
-/// an operator uses them.
-const ON_BY_DEFAULT: &[&str] = &["emqx_auth_mnesia", "emqx_psk_file", "emqx_mod_topic_metrics", "emqx_mod_trace"];
+/// somebody uses them.
+const ON_BY_DEFAULT: &[&str] =
+    &["emqx_auth_mnesia", "emqx_psk_file", "emqx_mod_delayed", "emqx_mod_topic_metrics", "emqx_mod_trace"];
 
 /// The file that lists which modules or plugins are enabled.
 #[derive(Debug, Clone)]

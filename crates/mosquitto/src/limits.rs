@@ -45,7 +45,6 @@ impl Zones<'_> {
         self.out.set("mqtt.strict_mode", true, None);
         self.out.set("mqtt.max_topic_levels", 201, None);
         self.out.set("broker.shared_subscription_strategy", "round_robin", None);
-        self.out.set("retainer.max_payload_size", 0, None);
         // The module would show the names and addresses of all clients to each reader of `$SYS/#`.
         self.out.plugins.insert("emqx_mod_presence", false);
     }

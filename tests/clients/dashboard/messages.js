@@ -27,10 +27,7 @@ await step("a retained message is read and deleted, and the others stay", async 
   assert.deepEqual(await get(`retainer/topics?_match_topic=${MOUNT}%2B`), [`${MOUNT}kept`]);
 });
 
-await step("delayed messages are switched on, listed and deleted", async () => {
-  await open("topics/delayed");
-  await page.locator("main").getByRole("link", { name: "Plugins" }).click();
-  await act("Load", row("emqx_mod_delayed"));
+await step("delayed messages are listed and deleted", async () => {
   // A mount point would come before `$delayed`. The internal listener has none.
   await (await connect({ port: b.port + 1 }, "timer")).publishAsync("$delayed/3600/later", "x", { qos: 1 });
   await open("topics/delayed");

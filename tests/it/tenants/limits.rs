@@ -201,8 +201,9 @@ fn no_kind_of_message_exceeds_the_retained_bytes() {
     await_limit(node, "max_retained_bytes");
     publisher.publish_with("b", "at most once", 0, true, vec![]);
     assert_eq!(subscriber.message().text(), "at most once");
-    acme(node, "old").level(Level::V311).open().retain("b", "version 3");
-    assert_eq!(subscriber.message().text(), "version 3");
+    let mut old = acme(node, "old").level(Level::V311).open();
+    old.send_publish("b", b"version 3", 1, true, vec![]);
+    assert_eq!(old.ended(), None);
     drop(acme(node, "w").will("b", "last will", 1, true).open());
     assert_eq!(subscriber.message().text(), "last will");
     publisher.retain("$delayed/0/b", "delayed");

@@ -1,6 +1,9 @@
 //! Publishing messages for operators and applications.
 
+use std::collections::BTreeSet;
+
 use broker::DropReason;
+use broker::retained::{RetainRefusal, Retained};
 use emqx4::lenient;
 use mqtt::codec::property::on;
 use mqtt::{Message, MessageRef, Properties, Property, QoS, topic};
@@ -291,15 +294,35 @@ pub async fn publish_all(admin: &Admin, namespace: &Namespace, messages: Vec<Mes
     }
     let publisher = messages.first().map(|first| String::from_utf8_lossy(first.view().publisher).into_owned());
     let count = messages.len() as u64;
-    let refused = |reason, word, text| {
+    let refused = |reason, word, text: &str| {
         node.drops().add(publisher.as_deref().unwrap_or_default(), reason, count);
         Refusal::new(Code::Unknown, word, text)
     };
+    let fits = check_retained(node.retained().in_memory(), &messages);
+    fits.map_err(|why| refused(DropReason::Retained, "quota_exceeded", &format!("{why}, and nothing is published")))?;
     let published = admin.publisher.publish(messages, FullQueuePolicy::New).await;
     let text = "the node is busy and has published nothing; try again";
     let receipt = published.map_err(|Busy| refused(DropReason::Busy, "busy", text))?;
     let text = "no quorum of disks has confirmed the messages, or the disk of this node fails; they may still arrive";
     if receipt.confirmed_in_time(node).await { Ok(()) } else { Err(refused(DropReason::NoQuorum, "no_quorum", text)) }
+}
+
+/// Checks that the store can retain all messages with QoS 1 or 2 that ask for it.
+fn check_retained(store: &Retained, messages: &[Message]) -> std::result::Result<(), RetainRefusal> {
+    let mut new_topics = BTreeSet::new();
+    let is_promised = |it: &MessageRef<'_>| it.retain && it.qos > QoS::AtMostOnce && store.rules().enabled;
+    for message in messages.iter().map(Message::view).filter(is_promised) {
+        store.check_limits(&message)?;
+        if let Some(max) = store.rules().max_retained_messages
+            && !message.payload.is_empty()
+            && store.find(message.topic).is_none()
+            && new_topics.insert(message.topic)
+            && store.len() + new_topics.len() > max
+        {
+            return Err(RetainRefusal::Full);
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

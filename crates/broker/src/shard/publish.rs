@@ -333,8 +333,8 @@ impl Shard {
         ((wait == Completion::Later).then_some(ticket), stamp)
     }
 
-    /// Refuses a retained message that exceeds the limit of its tenant, if the client can be told so. Other such messages are
-    /// delivered, and not retained.
+    /// Refuses a retained message that exceeds a limit of the retainer or of its tenant. With QoS 0 it is delivered, and not
+    /// retained.
     #[inline]
     pub(super) fn refuse_beyond_retained_limit(
         &mut self,
@@ -343,12 +343,10 @@ impl Shard {
         message: &MessageRef<'_>,
         fx: &mut impl Effects,
     ) -> bool {
-        let is_refused = message.qos > QoS::AtMostOnce
-            && self.settings.retains
-            && !fx.is_within_retained_limit(message)
-            && self.clients[slot].info.version.is_v5();
+        let is_refused =
+            message.qos > QoS::AtMostOnce && self.settings.retains && !fx.is_within_retained_limit(message);
         if is_refused {
-            self.reporter().record_drop(Some(slot), message, DropReason::Quota, fx);
+            self.reporter().record_drop(Some(slot), message, DropReason::Retained, fx);
             self.clients.refuse_publish(slot, conn, ack, fx);
         }
         is_refused
@@ -388,7 +386,9 @@ impl Shard {
         }
         let mark = self.sessions.publish_mark();
         let (reason, ticket) = self.store_delayed_message(Some(slot), message, fx);
-        if reason.is_error() {
+        if reason.is_error() && ack.qos() > QoS::AtMostOnce && !self.clients[slot].info.version.is_v5() {
+            return self.clients.refuse_publish(slot, conn, ack, fx);
+        } else if reason.is_error() {
             return self.answer_publish(slot, conn, ack, reason, ticket, fx);
         }
         self.answer_when_kept(PublishAnswer { slot, conn, ack, reason, ticket, mark }, now, fx);

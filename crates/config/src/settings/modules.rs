@@ -16,7 +16,7 @@ settings! {
     /// Modules and plugins, and `module.*`. The lists of a running node replace those of the files.
     #[derive(Debug, Clone)]
     pub struct Modules(reader, environment: &Environment, running: Option<&Modules>) @ AtOnce {
-        /// Switches the plugin or module with this name on or off, such as `plugins.preset.emqx_mod_delayed = on`. A line for that
+        /// Switches the plugin or module with this name on or off, such as `plugins.preset.emqx_mod_rewrite = on`. A line for that
         /// name in `plugins.loaded_file` or `modules.loaded_file` wins; a load or an unload writes such a line.
         presets: BTreeMap<String, bool> = read_presets, ["plugins.preset.$name": Flag];
         /// File that lists the modules and whether they are on.
@@ -44,8 +44,7 @@ settings! {
             ["module.presence.qos": Integer = "1" where check_between::<0, 2>];
         /// True if `$delayed/SECONDS/TOPIC` delays a message.
         delayed: bool = loaded.is_on("emqx_mod_delayed");
-        /// Maximum number of delayed messages (`$delayed/SECONDS/TOPIC`) on a node; 0 is no limit. `emqx_mod_delayed` must be on
-        /// in `modules.loaded_file`.
+        /// Maximum number of delayed messages (`$delayed/SECONDS/TOPIC`) on a node; 0 is no limit.
         max_delayed_messages: Option<u64> = nonzero(number), ["module.delayed.max_delayed_messages": Integer = "0" where check_not_negative];
         /// Receiver of the metrics; `None`: nothing is pushed.
         push_gateway: Option<PushGateway> =

@@ -14,10 +14,10 @@ settings! {
     pub struct Retainer(reader, plugins: &EnabledList) @ AtOnce {
         /// True if messages are retained.
         enabled: bool = plugins.is_on("emqx_retainer");
-        /// Maximum number of retained messages; 0 is no limit. At the limit, messages for new topics are not retained.
+        /// Maximum number of retained messages; 0 is no limit. At the limit, messages for new topics are refused.
         max_retained_messages: Option<usize> = nonzero(number), ["retainer.max_retained_messages": Integer = "0" where check_not_negative];
         /// Largest payload that is retained; 0 is no limit.
-        max_payload_size: Option<usize> = nonzero(size), ["retainer.max_payload_size": ByteSize = "1MB"];
+        max_payload_size: Option<usize> = nonzero(size), ["retainer.max_payload_size": ByteSize = "0"];
         /// Lifetime of a retained message that has no expiry interval of its own; 0 is forever.
         expiry_interval: Option<Duration> = nonzero(milliseconds), ["retainer.expiry_interval": IntegerOrDuration = "0"];
         /// Syncs a retained message to this node's disk before its PUBACK, so that it survives a power cut of all nodes. Each

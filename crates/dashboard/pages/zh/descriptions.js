@@ -342,8 +342,8 @@ export const descriptions = {
     "MQTT WebSocket（TLS）监听器的地址：端口、地址加端口，或 Unix 套接字的绝对路径。",
   "File that lists the modules and whether they are on.": "记录各模块是否启用的文件。",
   "QoS of the `$SYS` messages about clients that connect and disconnect.": "客户端上下线 `$SYS` 消息的 QoS。",
-  "Maximum number of delayed messages (`$delayed/SECONDS/TOPIC`) on a node; 0 is no limit. `emqx_mod_delayed` must be on in `modules.loaded_file`.":
-    "每个节点的延迟消息（`$delayed/SECONDS/TOPIC`）上限；0 表示不限。须在 `modules.loaded_file` 中启用 `emqx_mod_delayed`。",
+  "Maximum number of delayed messages (`$delayed/SECONDS/TOPIC`) on a node; 0 is no limit.":
+    "每个节点的延迟消息（`$delayed/SECONDS/TOPIC`）上限；0 表示不限。",
   "`FILTER REGEX TARGET`: rewrites the topics of messages and the filters of subscriptions. `emqx_mod_rewrite` must be on.":
     "`FILTER REGEX TARGET`：重写消息的主题和订阅的过滤器。须启用 `emqx_mod_rewrite`。",
   "A rewrite rule only for messages.": "仅用于消息的重写规则。",
@@ -654,8 +654,8 @@ export const descriptions = {
   "Takes the client id from the PSK identity or the certificate, not from `c=`. The values are those of `coap.dtls.peer_cert_as_username`.":
     "客户端 ID 取自 PSK 身份或证书，而非 `c=`。取值同 `coap.dtls.peer_cert_as_username`。",
   "Separator between identity and key.": "身份与密钥之间的分隔符。",
-  "Maximum number of retained messages; 0 is no limit. At the limit, messages for new topics are not retained.":
-    "保留消息数上限；0 表示不限。达到上限后，新主题的消息不再保留。",
+  "Maximum number of retained messages; 0 is no limit. At the limit, messages for new topics are refused.":
+    "保留消息数上限；0 表示不限。达到上限后，新主题的消息会被拒绝。",
   "URL to which events are posted, with `http` or `https`.": "接收事件的 URL，使用 `http` 或 `https`。",
   "Older name of `web.hook.url`.": "`web.hook.url` 的旧名称。",
   "Older name of `web.hook.ssl.cacertfile`.": "`web.hook.ssl.cacertfile` 的旧名称。",
@@ -1244,8 +1244,8 @@ export const descriptions = {
     "在控制台端口上同时提供 `/api/v5` 和 `/status`，并允许应用作为 API 密钥在此登录。",
   "Lifetime of a token from `POST /api/v5/login`; at most 30 days.": "`POST /api/v5/login` 所发令牌的有效期，最长 30 天。",
   "Demands a login for the metrics for Prometheus, on all HTTP ports.": "在所有 HTTP 端口上，获取 Prometheus 指标都需要登录。",
-  "Switches the plugin or module with this name on or off, such as `plugins.preset.emqx_mod_delayed = on`. A line for that name in `plugins.loaded_file` or `modules.loaded_file` wins; a load or an unload writes such a line.":
-    "开启或关闭此名称的插件或模块，例如 `plugins.preset.emqx_mod_delayed = on`。`plugins.loaded_file` 或 `modules.loaded_file` 中该名称的行优先；加载或卸载会写入这样的行。",
+  "Switches the plugin or module with this name on or off, such as `plugins.preset.emqx_mod_rewrite = on`. A line for that name in `plugins.loaded_file` or `modules.loaded_file` wins; a load or an unload writes such a line.":
+    "开启或关闭此名称的插件或模块，例如 `plugins.preset.emqx_mod_rewrite = on`。`plugins.loaded_file` 或 `modules.loaded_file` 中该名称的行优先；加载或卸载会写入这样的行。",
   "Directory of the configuration files of the plugins. With `none` in `etc/emqx.conf`, that file has their settings too.":
     "插件配置文件所在的目录。在 `etc/emqx.conf` 中设为 `none` 时，插件的配置也写在该文件中。",
   "The dialect of a new rule whose request names none.": "请求未指定方言时，新规则使用的方言。",

@@ -14,8 +14,7 @@ fn the_defaults_of_mosquitto_replace_ours() {
          zone.port2.strict_mode = true
          mqtt.max_topic_levels = 201
          mqtt.max_topic_alias = 10
-         zone.port1.mqueue_store_qos0 = false
-         retainer.max_payload_size = 0",
+         zone.port1.mqueue_store_qos0 = false",
     );
     assert_eq!(out.plugins.get("emqx_mod_presence"), Some(&false));
 }

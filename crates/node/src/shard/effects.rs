@@ -301,8 +301,9 @@ impl NodeEffects for ShardEffects {
 
     #[inline]
     fn is_within_retained_limit(&self, message: &MessageRef<'_>) -> bool {
-        self.meter_of(message.topic)
-            .is_none_or(|(tenant, meter)| self.shared.retained.read().admits(tenant, &meter, message))
+        let (meter, store) = (self.meter_of(message.topic), self.shared.retained.read());
+        store.in_memory().check_limits(message).is_ok()
+            && meter.is_none_or(|(tenant, meter)| store.admits(tenant, &meter, message))
     }
 
     fn admit_subscription(&mut self, client: &str, is_new: impl FnOnce() -> bool) -> bool {
