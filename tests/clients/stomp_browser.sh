@@ -6,7 +6,6 @@ set -euo pipefail
 gateway_ports emqx_stomp
 conf=$nodes/a/etc/plugins/emqx_stomp.conf web=127.0.0.1:$gateway_dtls
 set_key "$conf" stomp.websocket "$web"
-set_key "$conf" stomp.publish_qos 1
 "$nodes/a/bin/emqx_ctl" plugins load emqx_stomp
 
 BROWSER=$browser STOMPJS=$TARGET_DIR/clients/stompjs/node_modules/@stomp/stompjs NODE_PATH=$TARGET_DIR/pages/node_modules \

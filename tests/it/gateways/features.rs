@@ -128,11 +128,11 @@ fn rules_web_hooks_presence_traces_and_metrics_know_the_protocol() {
     let device = Device::new(&node);
     device.send(&coap_put(1, 't', "x"));
     assert_eq!(coap_code(&device), CHANGED);
-    assert_eq!(watcher.lines_until("coap 0"), ["seen CoAP 1"]);
+    assert_eq!(watcher.lines_until("coap 1"), ["seen CoAP 1"]);
     assert!(presence.message().text().contains(r#""proto_name":"CoAP""#));
     hook.gets(&["client_connected", r#""clientid":"d""#, r#""proto_ver":1"#]);
     let metrics = scrape(&node);
-    assert_eq!([0, 1].map(|qos| value(&metrics, &format!("emqx_messages_qos{qos}_received"))), [1.0, 0.0]);
+    assert_eq!([0, 1].map(|qos| value(&metrics, &format!("emqx_messages_qos{qos}_received"))), [0.0, 1.0]);
     // The first port stays in use, so this request comes from another one.
     assert_eq!(put(&node, 2, 't', "y"), CHANGED);
     change(&node, "unload", "emqx_coap").ok();
@@ -199,7 +199,7 @@ fn back_ends_and_bans_go_by_the_present_address_of_a_device() {
         coap_code(&device)
     };
     assert_eq!(put_from(2), CHANGED);
-    service.gets(&["/acl_req", "by=coap", "at=127.0.0.2", "qos=0"]);
+    service.gets(&["/acl_req", "by=coap", "at=127.0.0.2", "qos=1"]);
     service.answer_with(403);
     assert_eq!(put_from(3), FORBIDDEN);
     service.answer_with(200);
@@ -242,12 +242,13 @@ fn a_message_is_confirmed_after_its_review_and_its_sync_action() {
         assert_eq!(database.accepted().iter().filter(|body| body.contains("row +a")).count(), usize::from(id));
     }
     hook_servers::got(&node, "OnClientConnect", json!({"conninfo": {"proto_name": "CoAP", "proto_ver": "1"}}));
-    hook_servers::got(&node, "OnMessagePublish", json!({"message": {"qos": null, "headers": {"protocol": "coap"}}}));
+    hook_servers::got(&node, "OnMessagePublish", json!({"message": {"qos": 1, "headers": {"protocol": "coap"}}}));
 }
 
 #[test]
 fn a_message_is_refused_if_its_record_finds_no_capacity() {
     let node = replicating("emqx_coap");
+    crate::live::set(&node, "coap.publish_qos", "0");
     let sink = Receiver::start();
     sink.answer_with(503);
     data(&node, "POST resources", json!({"id": "web", "type": "web_hook", "config": {"url": sink.url}}));

@@ -118,7 +118,7 @@ fn forbidden_malformed_and_cut_frames_publish_nothing() {
 
 #[test]
 fn headers_cross_nodes_and_a_group_gets_unacknowledged_messages_back() {
-    let nodes = cluster_with(2, |node| enable(node, PLUGIN, "stomp.publish_qos = 1"));
+    let nodes = cluster_with(2, |node| enable(node, PLUGIN, ""));
     let [mut worker, mut other] = [0, 1].map(|at| Application::connected(&nodes[at], ""));
     let subscribe = "SUBSCRIBE|id:1|destination:$share/g/jobs|ack:client-individual";
     worker.confirmed(subscribe);
@@ -132,6 +132,20 @@ fn headers_cross_nodes_and_a_group_gets_unacknowledged_messages_back() {
     worker.send("ACK|id:3||@NACK|id:1||@BEGIN|transaction:T||@ACK|id:4|transaction:T||@").confirmed("DISCONNECT");
     other.expect("|job:2|");
     other.expect("|job:4|");
+}
+
+#[test]
+fn a_message_with_a_receipt_survives_a_crash() {
+    let mut node = started(PLUGIN, "");
+    let reader = |node: &Node| node.connect("reader").keep().expiry(3_600).open();
+    let mut absent = reader(&node);
+    absent.subscribe("t", 1);
+    absent.close();
+    Application::connected(&node, "login:guest|passcode:guest|").confirmed("SEND|destination:t");
+    node.kill();
+    node.start();
+    let message = reader(&node).message();
+    assert_eq!((message.topic.as_str(), message.qos), ("t", 1));
 }
 
 #[test]
@@ -154,7 +168,7 @@ fn each_subscription_gets_one_copy_of_retained_and_new_messages() {
 
 #[test]
 fn a_burst_reaches_a_client_that_reads_late_and_never_acknowledges() {
-    let node = started(PLUGIN, "stomp.publish_qos = 1\nstomp.frame.max_body_length = 100000");
+    let node = started(PLUGIN, "stomp.frame.max_body_length = 100000");
     let mut reader = Application::connected(&node, "");
     reader.confirmed("SUBSCRIBE|id:1|destination:t|ack:client");
     let (mut writer, body) = (Application::sending(&node, "CONNECT||@"), [vec![b'x'; 50_000], vec![0]].concat());

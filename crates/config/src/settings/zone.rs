@@ -59,8 +59,8 @@ settings! {
         max_inflight: Option<u16> = nonzero(read_packet_id_count), ["zone.$name.max_inflight": Integer = "32" @ UnlessReplicated];
         /// Maximum number of QoS 2 messages from a client that wait for its PUBREL; 0 is no limit.
         max_awaiting_rel: Option<u16> = nonzero(read_packet_id_count), ["zone.$name.max_awaiting_rel": Integer = "100" @ NewConnections];
-        /// Time after which a QoS 2 message no longer waits for its PUBREL.
-        await_rel_timeout: Option<Duration> = nonzero(read_whole_seconds), ["zone.$name.await_rel_timeout": Seconds = "300s"];
+        /// Time after which a QoS 2 message no longer waits for its PUBREL; 0 is never. A later repetition then arrives twice.
+        await_rel_timeout: Option<Duration> = nonzero(read_whole_seconds), ["zone.$name.await_rel_timeout": Seconds = "0s"];
         /// Time after which the MQTT-SN gateway repeats an unacknowledged message. MQTT clients get it again only after a reconnect, but
         /// a full window raises `consumer_stalled` after this time. UDP needs repeats, so 0 and `infinity` mean the default.
         retry_interval: Duration = |it| if it.has_value("infinity") { Duration::ZERO } else { read_whole_seconds(it) },

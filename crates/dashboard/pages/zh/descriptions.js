@@ -203,7 +203,8 @@ export const descriptions = {
     "发给一个客户端而未确认的 QoS 1、2 消息上限；0 表示不限。值大则在高延迟网络中更快，值小则重连后重发更少。",
   "Maximum number of QoS 2 messages from a client that wait for its PUBREL; 0 is no limit.":
     "一个客户端等待 PUBREL 的 QoS 2 消息上限；0 表示不限。",
-  "Time after which a QoS 2 message no longer waits for its PUBREL.": "QoS 2 消息等待 PUBREL 的时限。",
+  "Time after which a QoS 2 message no longer waits for its PUBREL; 0 is never. A later repetition then arrives twice.":
+    "QoS 2 消息等待 PUBREL 的时限；0 表示不限。超时后重发的消息会到达两次。",
   "Time that the session of an MQTT 3.1 or 3.1.1 client without clean session outlives its connection. A new value also holds for absent clients.":
     "未设 clean session 的 MQTT 3.1 或 3.1.1 客户端断开后，会话保留的时间。新值对离线的客户端同样生效。",
   "Maximum number of messages in the queue of an absent or slow client; 0 is no limit.":
@@ -623,8 +624,8 @@ export const descriptions = {
   "Maximum number of headers in a frame.": "一帧中的最大头部数量。",
   "Maximum length of a header, in bytes.": "头部的最大长度（字节）。",
   "Maximum length of a body, in bytes.": "消息体的最大长度（字节）。",
-  "QoS of the messages that its clients publish. With 1 they get the guarantees of QoS 1 on their way to subscribers.":
-    "其客户端所发布消息的 QoS。设为 1 时，消息在发往订阅者的途中享有 QoS 1 的保证。",
+  "QoS of the messages that its clients publish. With 0 a message can be lost although the gateway has confirmed it.":
+    "其客户端所发布消息的 QoS。设为 0 时，网关已确认的消息仍可能丢失。",
   "Shortest lifetime that a device may register with.": "设备注册时允许的最短生存期。",
   "Longest lifetime that a device may register with.": "设备注册时允许的最长生存期。",
   "Seconds after its last contact in which a device in queue mode gets commands at once.":

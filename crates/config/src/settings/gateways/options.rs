@@ -53,15 +53,15 @@ settings! {
         max_header_length: usize = positive_number, ["stomp.frame.max_header_length": Integer = "1024"];
         /// Maximum length of a body, in bytes.
         max_body_length: usize = positive_number, ["stomp.frame.max_body_length": Integer = "8192"];
-        /// QoS of the messages that its clients publish. With 1 they get the guarantees of QoS 1 on their way to subscribers.
-        publish_qos: u8 = choice_converter([0, 1]), ["stomp.publish_qos": OneOf["0", "1"] = "0"];
+        /// QoS of the messages that its clients publish. With 0 a message can be lost although the gateway has confirmed it.
+        publish_qos: u8 = choice_converter([0, 1]), ["stomp.publish_qos": OneOf["0", "1"] = "1"];
     }
 
     /// `coap.*`.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct Coap(reader) @ AtOnce {
-        /// QoS of the messages that its clients publish. With 1 they get the guarantees of QoS 1 on their way to subscribers.
-        publish_qos: u8 = choice_converter([0, 1]), ["coap.publish_qos": OneOf["0", "1"] = "0"];
+        /// QoS of the messages that its clients publish. With 0 a message can be lost although the gateway has confirmed it.
+        publish_qos: u8 = choice_converter([0, 1]), ["coap.publish_qos": OneOf["0", "1"] = "1"];
     }
 
     /// `lwm2m.*`.
@@ -93,8 +93,8 @@ settings! {
             ["lwm2m.update_msg_publish_condition": OneOf["contains_object_list", "always"] = "contains_object_list"];
         /// Directory of OMA object definitions, which give resources their types. The objects 0 to 7 are built in.
         xml_dir: PathBuf = path, ["lwm2m.xml_dir": File = "etc/lwm2m_xml"];
-        /// QoS of the messages that its clients publish. With 1 they get the guarantees of QoS 1 on their way to subscribers.
-        publish_qos: u8 = choice_converter([0, 1]), ["lwm2m.publish_qos": OneOf["0", "1"] = "0"];
+        /// QoS of the messages that its clients publish. With 0 a message can be lost although the gateway has confirmed it.
+        publish_qos: u8 = choice_converter([0, 1]), ["lwm2m.publish_qos": OneOf["0", "1"] = "1"];
         /// Compares the endpoint name of a device with its PSK identity or the common name of its certificate. `on` refuses a
         /// mismatch, and `warn` raises an alarm. `auto` means `on`.
         check_identity: IdentityCheck = choice_converter([IdentityCheck::On, IdentityCheck::Warn, IdentityCheck::Off, IdentityCheck::On]),
