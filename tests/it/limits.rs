@@ -219,7 +219,7 @@ fn upgrade_qos_delivers_with_the_greater_qos(zones: &Zones) {
 
 fn strict_mode_refuses_control_characters(zones: &Zones) {
     Wire::v5(zones.at("loose"), "s1").send("30 * 0002 6101 {} \"x\"").gets("e0 01 81").ends();
-    Wire::v5(zones.at(""), "s2").send("30 * 0002 6101 {} \"x\"").alive();
+    Wire::v5(zones.at(""), "s2").send("30 * 0002 6101 {} \"x\"").gets("e0 01 81").ends();
     Wire::bare(zones.at("loose")).send("10 * 'MQTT' 05 02 003c {} 0002 6101").gets("20 * 00 85 {}").ends();
 }
 

@@ -286,7 +286,7 @@ fn process_bytes(node: &mut Node, conn: ConnId, bytes: &[u8]) {
 #[inline(always)]
 fn feed(node: &mut Node, conn: ConnId, mut bytes: &[u8]) {
     while let Ok(Some(frame)) = mqtt::frame(bytes, 1 << 20) {
-        let Ok(packet) = Packet::decode(Version::V311, &frame) else { panic!("the packet is valid") };
+        let Ok(packet) = Packet::decode_from_client(Version::V311, &frame) else { panic!("the packet is valid") };
         let input = PacketInput { bytes, packet: frame.length };
         let used = node.shard.handle_packets(conn, packet, input, Now(1000), &mut node.effects);
         bytes = &bytes[frame.length + used..];

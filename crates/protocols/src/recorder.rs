@@ -110,7 +110,7 @@ impl Sessions for Recorder {
     fn request(&mut self, session: SessionId, request: Request<'_>) {
         let call = match request {
             Request::Publish(mqtt::packet::Publish { packet_id, topic, payload, qos, retain, properties, .. }) => {
-                assert!(mqtt::topic::valid_name(topic, None), "{topic:?} would end the session");
+                assert!(mqtt::topic::valid_new_name(topic, None), "{topic:?} would end the session");
                 assert!(qos == QoS::AtMostOnce || packet_id != 0, "0 is no packet id");
                 let properties = properties.raw().into();
                 Call::Publish { packet_id, topic: topic.into(), payload: payload.into(), qos, retain, properties }

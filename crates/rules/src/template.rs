@@ -442,6 +442,5 @@ fn is_framing_header(name: &[u8]) -> bool {
 
 /// Checks a topic name. Control characters are refused, as an MQTT receiver may close the connection because of them.
 fn is_topic(text: &[u8]) -> bool {
-    str::from_utf8(text)
-        .is_ok_and(|it| mqtt::topic::valid_name(it, None) && !mqtt::topic::has_discouraged_characters(it))
+    str::from_utf8(text).is_ok_and(|it| mqtt::topic::valid_new_name(it, None))
 }

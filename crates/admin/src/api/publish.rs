@@ -124,6 +124,9 @@ impl PublishJson {
             expiry,
             publisher: publisher.as_bytes(),
         };
+        if topic::has_discouraged_characters(&topics) {
+            return Err(Refusal::new(Code::BadTopic, "bad_topic", "a topic has a control character"));
+        }
         let valid = topics.split(',').filter(|name| name.len() <= TEXT_BYTES_MAX && topic::valid_name(name, None));
         let messages: Vec<Message> = valid.map(|topic| message(topic).to_message()).collect();
         if messages.is_empty() {
@@ -347,6 +350,7 @@ mod tests {
         for (body, code) in [
             (json!({"topic": ["a"]}), 108),
             (json!({"topic": "a/#,+"}), 115),
+            (json!({"topics": "a,b\r\n"}), 115),
             (json!({"topic": "a", "clientid": 1}), 108),
             (json!({"topic": "a", "payload": "?", "encoding": "base64"}), 108),
             (json!({"topic": "a", "properties": {}}), 108),

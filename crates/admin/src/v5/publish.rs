@@ -85,7 +85,7 @@ impl PublishBody {
         let named = self.properties.as_ref().filter(|named| !named.is_empty());
         let (properties, expiry) = encode_properties(named, &Value::Null)
             .map_err(|_| Invalid::field("properties has an unknown field or an invalid value"))?;
-        if self.topic.len() > TEXT_BYTES_MAX || !topic::valid_name(&self.topic, None) {
+        if self.topic.len() > TEXT_BYTES_MAX || !topic::valid_new_name(&self.topic, None) {
             return Err(Invalid::Message(0x90, "topic_name_invalid"));
         }
         if self.topic.len() + payload.len() > bytes_max {

@@ -1,7 +1,7 @@
 //! Continues with a message after its review by an external process (`review.rs`), or after its wait for routes.
 
 use model::{ConnId, DropReason};
-use mqtt::topic::valid_name;
+use mqtt::topic::valid_new_name;
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 use replica::SessionGroups;
 
@@ -71,7 +71,7 @@ impl Shard {
                     && mqtt::tenant::is_same_owner(message.view().topic, &topic)
                     && payload.len() + message.view().properties.raw().len() <= PAYLOAD_BYTES_MAX;
                 match u8::try_from(qos).ok().and_then(QoS::from_bits) {
-                    Some(qos) if fits && valid_name(&topic, None) && !topic.contains('\0') => {
+                    Some(qos) if fits && valid_new_name(&topic, None) => {
                         return Ok(MessageRef { topic: &topic, payload: &payload, qos, ..message.view() }.to_message());
                     }
                     _ => DropReason::InvalidRevision,

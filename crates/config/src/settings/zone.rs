@@ -188,7 +188,7 @@ settings! {
             ["zone.$name.exclusive_subscription": Boolean else "mqtt.exclusive_subscription" = "false"];
         /// Does not deliver a client's own messages to it, as No Local of MQTT 5.0 does.
         ignore_loop_deliver: bool = flag, ["zone.$name.ignore_loop_deliver": Boolean else "mqtt.ignore_loop_deliver" = "false" @ NewConnections];
-        /// Refuses names, topics and filters with characters that MQTT advises against, such as control characters.
+        /// Refuses client ids and user names with characters that MQTT advises against, such as control characters. Topics never have them.
         strict_mode: bool = flag, ["zone.$name.strict_mode": Boolean = "false" else "mqtt.strict_mode" = "false"];
         /// Response information for MQTT 5.0 clients that request it.
         response_information: Option<String> = optional(string),

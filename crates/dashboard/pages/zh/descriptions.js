@@ -166,8 +166,8 @@ export const descriptions = {
     "允许排他订阅（`$exclusive/…`）：集群中同一时间只有一个客户端能订阅该过滤器。",
   "Does not deliver a client's own messages to it, as No Local of MQTT 5.0 does.":
     "不把客户端自己的消息投递给它，同 MQTT 5.0 的 No Local。",
-  "Refuses names, topics and filters with characters that MQTT advises against, such as control characters.":
-    "拒绝含有 MQTT 不建议字符（如控制字符）的名称、主题和过滤器。",
+  "Refuses client ids and user names with characters that MQTT advises against, such as control characters. Topics never have them.":
+    "拒绝含有 MQTT 不建议字符（如控制字符）的客户端 ID 和用户名。主题始终不允许这些字符。",
   "Response information for MQTT 5.0 clients that request it.": "提供给请求它的 MQTT 5.0 客户端的响应信息。",
   "Refuses banned clients.": "拒绝被封禁的客户端。",
   "Bans clients that connect too often (`flapping_detect_policy`).": "封禁连接过于频繁的客户端（`flapping_detect_policy`）。",

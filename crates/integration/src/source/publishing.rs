@@ -21,6 +21,8 @@ pub(crate) fn filter_publishable(node: &Node, messages: &[Message], mut report: 
         let topic = delayed::target_topic(message.topic).unwrap_or(message.topic);
         let why = if topic.split('/').next() == Some("$SYS") {
             "only this cluster publishes to $SYS: set a mount point"
+        } else if mqtt::topic::has_discouraged_characters(topic) {
+            "the topic has a control character, at which many subscribers close their connection"
         } else if delays && delayed::is_malformed(message.topic, message.created) {
             "the topic is no valid $delayed/SECONDS/TOPIC"
         } else {

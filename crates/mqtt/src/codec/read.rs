@@ -4,7 +4,7 @@
 use ascii::AsciiStr;
 
 use crate::Reason;
-use crate::topic::contains_any;
+use crate::topic::{contains_any, has_discouraged_characters, has_wildcard, is_plain_name};
 
 /// Returns the text in these bytes; `None` if they are not UTF-8. Most texts are short and ASCII, where this is faster than the
 /// standard library.
@@ -14,6 +14,14 @@ pub fn utf8(bytes: &[u8]) -> Option<&str> {
         Ok(text) => Some(text.as_str()),
         Err(_) => std::str::from_utf8(bytes).ok(),
     }
+}
+
+#[inline(never)]
+fn check_unusual_name(text: &str) -> Result<(), Reason> {
+    if has_discouraged_characters(text) {
+        return Err(Reason::MalformedPacket);
+    }
+    if has_wildcard(text) { Err(Reason::TopicNameInvalid) } else { Ok(()) }
 }
 
 /// A cursor over the bytes of a packet.
@@ -102,6 +110,13 @@ impl<'a> Reader<'a> {
             return Ok(text);
         }
         Err(if text.contains('\0') { Reason::MalformedPacket } else { Reason::TopicNameInvalid })
+    }
+
+    /// Like [`Reader::topic_name`], for the message of a client: see [`crate::topic::valid_new_name`].
+    #[inline(always)]
+    pub fn new_topic_name(&mut self) -> Result<&'a str, Reason> {
+        let text = self.utf8_string()?;
+        if is_plain_name(text.as_bytes()) { Ok(text) } else { check_unusual_name(text).map(|()| text) }
     }
 
     fn utf8_string(&mut self) -> Result<&'a str, Reason> {

@@ -66,7 +66,7 @@ impl<'a> Packet<'a> {
     #[inline]
     pub fn decode(version: Version, frame: &Frame<'a>) -> Result<Packet<'a>, Reason> {
         if frame.kind == kind::PUBLISH {
-            return Publish::decode(version, frame.flags, frame.body).map(Packet::Publish);
+            return Publish::decode::<false>(version, frame.flags, frame.body).map(Packet::Publish);
         }
         match AckKind::from_packet_type(frame.kind) {
             Some(kind) => Ack::decode(kind, version, frame.body).map(Packet::Ack),
@@ -96,8 +96,10 @@ impl<'a> Packet<'a> {
 
     /// Like [`Packet::decode`], but refuses packets that a client may not send, without decoding them. This includes
     /// AUTH, which only clients with an authentication method may send [MQTT-4.12.0-7]: decode theirs with [`Packet::decode`].
+    /// It also refuses a PUBLISH whose topic has discouraged characters.
     pub fn decode_from_client(version: Version, frame: &Frame<'a>) -> Result<Packet<'a>, Reason> {
         match frame.kind {
+            kind::PUBLISH => Publish::decode::<true>(version, frame.flags, frame.body).map(Packet::Publish),
             kind::CONNECT | kind::CONNACK | kind::SUBACK | kind::UNSUBACK | kind::PINGRESP | kind::AUTH => {
                 Err(Reason::ProtocolError)
             }

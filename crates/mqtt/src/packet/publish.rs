@@ -27,7 +27,11 @@ pub struct Publish<'a> {
 
 impl<'a> Publish<'a> {
     #[inline]
-    pub(super) fn decode(version: Version, flags: u8, body: &'a [u8]) -> Result<Publish<'a>, Reason> {
+    pub(super) fn decode<const IS_FROM_CLIENT: bool>(
+        version: Version,
+        flags: u8,
+        body: &'a [u8],
+    ) -> Result<Publish<'a>, Reason> {
         let qos = QoS::from_bits(flags >> 1 & 3).ok_or(Reason::MalformedPacket)?;
         let mut dup = flags & 0x08 != 0;
         if dup && qos == QoS::AtMostOnce {
@@ -39,7 +43,7 @@ impl<'a> Publish<'a> {
         }
         let mut reader = Reader::new(body);
         // An empty topic name is valid only with a topic alias. The session checks this rule later.
-        let topic = reader.topic_name()?;
+        let topic = if IS_FROM_CLIENT { reader.new_topic_name()? } else { reader.topic_name()? };
         let packet_id = if qos == QoS::AtMostOnce { 0 } else { reader.packet_id()? };
         let properties = if version.is_v5() {
             let properties = Properties::read(&mut reader, on::PUBLISH)?;

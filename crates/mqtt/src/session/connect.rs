@@ -126,7 +126,7 @@ pub fn check_connect(connect: &Connect<'_>, zone: &Zone, is_proved: bool) -> Res
 
 /// Checks a will against the settings of its zone. Does not check the ACL.
 pub fn check_will(will: &Will<'_>, zone: &Zone) -> Result<(), Reason> {
-    if zone.strict_mode && topic::has_discouraged_characters(will.topic) {
+    if topic::has_discouraged_characters(will.topic) {
         return Err(Reason::MalformedPacket);
     }
     if !topic::valid_name(will.topic, zone.max_topic_levels) {

@@ -16,7 +16,6 @@ pub(super) struct PacketLimits {
     /// True if the QoS of a message above `qos_max` is downgraded. Otherwise such a message is refused.
     pub lowers_qos: bool,
     pub retain_available: bool,
-    pub strict: bool,
     /// True if the session existed before this connection. Then the client may repeat a PUBREL that an earlier
     /// connection has handled.
     pub is_resumed: bool,
@@ -35,7 +34,6 @@ impl PacketLimits {
             qos_max: zone.max_qos_allowed,
             lowers_qos: false,
             retain_available: zone.retain_available,
-            strict: zone.strict_mode,
             is_resumed: false,
             topic_levels_max: zone.max_topic_levels,
             client_packet_max,
@@ -66,9 +64,6 @@ impl PacketLimits {
     /// Checks the topic of a PUBLISH. The codec has already checked all other rules for topic names.
     #[inline]
     pub fn check_topic(&self, topic: &str) -> Result<(), Reason> {
-        if self.strict && topic::has_discouraged_characters(topic) {
-            return Err(Reason::MalformedPacket);
-        }
         if !topic::has_at_most_levels(topic, self.topic_levels_max) {
             return Err(Reason::TopicNameInvalid);
         }
@@ -83,7 +78,7 @@ impl PacketLimits {
 pub fn check_publish(topic: &str, qos: QoS, retain: bool, zone: &Zone) -> Result<(), Reason> {
     let rules = PacketLimits::new(Version::V5, zone, PACKET_BYTES_MAX);
     rules.check_qos_and_retain(qos, retain)?;
-    if !topic::valid_name(topic, None) {
+    if !topic::valid_new_name(topic, None) {
         return Err(Reason::TopicNameInvalid);
     }
     rules.check_topic(topic)

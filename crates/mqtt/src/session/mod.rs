@@ -298,7 +298,7 @@ impl Session {
 
     /// Returns the error in a filter of a SUBSCRIBE or UNSUBSCRIBE, or `None` if the filter is valid.
     fn filter_error(&self, filter: &str) -> Option<Reason> {
-        if filter.is_empty() || (self.rules.strict && topic::has_discouraged_characters(filter)) {
+        if filter.is_empty() || topic::has_discouraged_characters(filter) {
             return Some(Reason::MalformedPacket);
         }
         (!topic::valid_subscription(filter)).then_some(Reason::TopicFilterInvalid)

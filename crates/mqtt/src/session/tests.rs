@@ -426,9 +426,28 @@ fn a_repeated_pubrel_is_no_error_in_a_resumed_session() {
     }
 }
 
-/// Only a strict zone refuses the characters that §1.5.4 advises against.
+/// A bridge still reads such a topic, as it would otherwise never get past that message.
 #[test]
-fn only_strict_zones_refuse_control_characters() {
+fn no_client_publishes_to_a_topic_with_a_control_character() {
+    let letters = ('\u{1}'..'\u{200}').chain(['温', '\u{fdd0}', '\u{ffff}', '\u{1f600}', '\u{1ffff}']);
+    for (letter, at) in letters.flat_map(|letter| [0, 3, 7, 8, 17].map(|at| (letter, at))) {
+        for tail in ["", "/and/a/longer/end"] {
+            let topic = format!("{}{letter}{tail}", "~".repeat(at));
+            let (qos, properties, mut bytes) = (QoS::AtMostOnce, Properties::NONE, Vec::new());
+            Publish { dup: false, qos, retain: false, topic: &topic, packet_id: 0, properties, payload: b"" }
+                .encode(V5, &mut bytes);
+            let whole = frame(&bytes, 1000).unwrap().unwrap();
+            let is_valid = !matches!(letter, '+' | '#');
+            let is_harmless = !letter.is_control() && !matches!(letter, '\u{fdd0}' | '\u{ffff}' | '\u{1ffff}');
+            assert_eq!(Packet::decode_from_client(V5, &whole).is_ok(), is_valid && is_harmless, "{topic:?}");
+            assert_eq!(Packet::decode(V5, &whole).is_ok(), is_valid, "{topic:?}");
+        }
+    }
+}
+
+/// The characters that §1.5.4 advises against are refused in all filters, and by a strict zone in names.
+#[test]
+fn only_names_may_have_control_characters() {
     for strict in [false, true] {
         let zone = Zone { strict_mode: strict, ..Zone::default() };
         for text in ["a\u{1}", "a\u{7f}", "a\u{9f}", "a\u{fdd0}", "a\u{1ffff}"] {
@@ -438,7 +457,7 @@ fn only_strict_zones_refuse_control_characters() {
             let whole = frame(&bytes, 1000).unwrap().unwrap();
             let mut client = TestClient::new(V5, &[], &zone);
             let lines = client.send(Packet::decode(V5, &whole).unwrap());
-            assert_eq!(lines.iter().any(|s| s.contains("malformed")), strict, "{text:?} {lines:?}");
+            assert!(lines.iter().any(|s| s.contains("malformed")), "{text:?} {lines:?}");
         }
         let invalid_id = Connect { client_id: "a\u{2}", ..connect(V5, &[]) };
         assert_eq!(check_connect(&invalid_id, &zone, false).is_err(), strict);

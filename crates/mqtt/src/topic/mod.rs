@@ -134,6 +134,22 @@ pub fn has_discouraged_characters(text: &str) -> bool {
     text.chars().any(|c| c.is_control() || matches!(c, '\u{FDD0}'..='\u{FDEF}') || u32::from(c) & 0xFFFE == 0xFFFE)
 }
 
+/// Returns whether `bytes` is printable ASCII without wildcards, as nearly all topics are. Like [`contains_any`], it skips eight bytes
+/// at a time while all are between `+` and DEL.
+#[inline(always)]
+pub(crate) fn is_plain_name(bytes: &[u8]) -> bool {
+    const ONES: u64 = 0x0101_0101_0101_0101;
+    let is_plain = |part: &[u8]| part.iter().all(|byte| matches!(byte, b','..=b'~' | b'$'..=b'*' | b' '..=b'"'));
+    let is_plain_word = |word: &[u8; 8]| {
+        let number = u64::from_le_bytes(*word);
+        (number.wrapping_sub(ONES * u64::from(b',')) | number.wrapping_add(ONES)) & (ONES << 7) == 0 || is_plain(word)
+    };
+    match bytes.last_chunk() {
+        Some(last) => bytes.as_chunks().0.iter().all(is_plain_word) && is_plain_word(last),
+        None => is_plain(bytes),
+    }
+}
+
 /// Returns whether the text has at most `levels_max` levels.
 pub(crate) fn has_at_most_levels(text: &str, levels_max: Option<u16>) -> bool {
     let Some(max) = levels_max.map(usize::from) else { return true };
@@ -149,6 +165,12 @@ pub fn valid_name(name: &str, levels_max: Option<u16>) -> bool {
         && name.len() <= usize::from(u16::MAX)
         && !contains_any(name.as_bytes(), [b'+', b'#', 0])
         && has_at_most_levels(name, levels_max)
+}
+
+/// Like [`valid_name`], for a new message. Many clients close their connection at a discouraged character, and would never get past
+/// such a message in their queue.
+pub fn valid_new_name(name: &str, levels_max: Option<u16>) -> bool {
+    valid_name(name, levels_max) && !has_discouraged_characters(name)
 }
 
 /// Returns whether the filter of a SUBSCRIBE is valid, including its prefix. The number of levels is not limited.

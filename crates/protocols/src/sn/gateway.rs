@@ -81,7 +81,7 @@ impl Gateway {
         match (packet, &mut handshake.will) {
             (Packet::WillTopic { flags: Some(flags), mut topic }, will) => {
                 // EMQ X 4.4 accepts a device whose will topic is invalid in MQTT, so only the will is ignored.
-                if !str::from_utf8(topic).is_ok_and(|name| mqtt::topic::valid_name(name, None)) {
+                if !str::from_utf8(topic).is_ok_and(|name| mqtt::topic::valid_new_name(name, None)) {
                     tracing::debug!(peer = %from.address(), "an MQTT-SN will has no valid topic, and is ignored");
                     topic = &[];
                 }

@@ -236,7 +236,7 @@ pub fn topic_name<'a>(
         TopicKind::Reserved => return Err(code::NOT_SUPPORTED),
         kind => topics.topic_name(kind, u16::from_be_bytes(*field), settings).ok_or(code::INVALID_TOPIC_ID)?,
     };
-    str::from_utf8(name).ok().filter(|name| mqtt::topic::valid_name(name, None)).ok_or(code::NOT_SUPPORTED)
+    str::from_utf8(name).ok().filter(|name| mqtt::topic::valid_new_name(name, None)).ok_or(code::NOT_SUPPORTED)
 }
 
 /// Returns the filter of a SUBSCRIBE or an UNSUBSCRIBE, or the MQTT-SN return code that refuses it.
@@ -248,8 +248,7 @@ fn topic_filter(flags: Flags, field: &[u8], topics: &TopicIdTable, io: &DeviceIo
     let filter = str::from_utf8(name.ok_or(code::INVALID_TOPIC_ID)?).map_err(|_| code::NOT_SUPPORTED)?;
     let zone = io.fx.zone();
     let is_valid = ParsedFilter::parse(filter, zone.max_topic_levels).is_some()
-        && !filter.contains('\0')
-        && !(zone.strict_mode && has_discouraged_characters(filter))
+        && !has_discouraged_characters(filter)
         && HEADER_BYTES + filter.len() <= packet_bytes_max(zone);
     if is_valid { Ok(filter.into()) } else { Err(code::NOT_SUPPORTED) }
 }

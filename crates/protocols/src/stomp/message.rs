@@ -25,9 +25,7 @@ pub(super) struct Message<'a> {
 impl<'a> Message<'a> {
     /// Converts a SEND frame, and makes the broker's checks in advance, except for the ACL.
     pub fn new(topic: Cow<'a, str>, frame: &Frame<'a>, version: Version, zone: &Zone) -> Result<Message<'a>, Fault> {
-        if !topic::valid_name(&topic, zone.max_topic_levels)
-            || (zone.strict_mode && topic::has_discouraged_characters(&topic))
-        {
+        if !topic::valid_new_name(&topic, zone.max_topic_levels) {
             return Err(Fault::Rule("The destination is not a valid topic"));
         }
         let message = Message { topic, properties: headers_to_properties(frame, version)?, payload: frame.body.into() };

@@ -233,9 +233,7 @@ pub fn parse_login(message: &Message) -> Option<Login<'_>> {
 
 /// Returns whether the broker accepts a packet with this text as its topic.
 fn is_acceptable_topic(topic: &str, zone: &Zone) -> bool {
-    topic.len() + 2 * PUBLISH_OVERHEAD <= packet_bytes_max(zone)
-        && !topic.contains('\0')
-        && !(zone.strict_mode && topic::has_discouraged_characters(topic))
+    topic.len() + 2 * PUBLISH_OVERHEAD <= packet_bytes_max(zone) && !topic::has_discouraged_characters(topic)
 }
 
 /// Validates a topic under `/ps`. The topic also serves as a subscription filter, so a prefix such as `$share/` is refused:
