@@ -51,7 +51,8 @@ fn an_export_of_4_4_comes_in_whole_and_goes_on_to_another_cluster() {
 
     ask(&node, "admin:public", "PUT /api/v4/users/night", &json!({"tags": "on call", "role": "viewer"}));
     node.client("pump").retain("plant/1/state", "on");
-    let export = node.ctl(&["data", "export", "--retained"]);
+    let export = node.ctl(&["data", "export"]);
+    export.has("Not in an export: sessions and their queues");
     let path = export.ok().strip_prefix("The emqx data has been successfully exported to ").unwrap();
     let path = PathBuf::from(path.strip_suffix('.').unwrap());
     let text = fs::read_to_string(&path).unwrap();

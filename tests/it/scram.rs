@@ -101,6 +101,19 @@ impl Device {
 }
 
 #[test]
+fn an_export_has_the_keys_of_scram() {
+    let (mut node, mut restored) = (Node::new(), Node::named("restored"));
+    node.start();
+    node.ctl(&["users", "add", "joe", "old"]).ok();
+    node.ctl(&["users", "scram", "joe", "secret"]).ok();
+    let file = node.root.join("data/backup").join(node.json(&["data", "export"])["filename"].as_str().unwrap());
+    restored.start();
+    restored.ctl(&["data", "import", file.to_str().unwrap()]).ok();
+    assert_eq!(Device::new(&restored, "SCRAM-SHA-256", "joe", "secret").log_in(), (0, true));
+    restored.connect("plain").login("joe", "secret").open();
+}
+
+#[test]
 fn a_client_logs_in_by_scram_and_authenticates_again() {
     let mut node = Node::new();
     node.set("allow_anonymous", "false");

@@ -20,7 +20,7 @@ expect_data() {
 }
 
 step "an export, and a copy of a stopped node"
-says "" ctl s2 data export --retained
+says "" ctl s2 data export
 cp "$DIR"/s2/data/backup/emqx-export-*.json "$DIR/export.json"
 test -s "$DIR"/s2/data/backup/emqx-backup-*.json
 stop_nodes s1

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::io::BufRead;
 
 use auth::{
     Account, AccountKind, AclEntry, AclList, Action, Ban, BanTarget, Kind, Lists, Restriction, Role, is_valid_name,
@@ -83,6 +84,38 @@ impl ImportedData {
             Some(inner) => parse(inner).map_err(ExportError::Invalid),
             None => Ok(json),
         }
+    }
+
+    /// Reads an export of [`crate::ExportWriter`] that is too large to be parsed at once. Each retained message has a line of its own,
+    /// and is converted as it is read. The rest may have `rest_bytes_max`.
+    ///
+    /// # Errors
+    /// The text is no such export, or its rest is too large.
+    pub fn from_large_export(text: impl BufRead, rest_bytes_max: u64) -> Result<ImportedData, ExportError> {
+        let invalid = |why: &dyn fmt::Display| ExportError::Invalid(why.to_string());
+        let (mut rest, mut retained, mut is_in_list) = (String::new(), Vec::new(), false);
+        let (head, mut text) = (format!("\"{OWN}\":{{\"retained\":[\n"), text.take(0));
+        loop {
+            let start = rest.len();
+            text.set_limit((rest_bytes_max + 1).saturating_sub(start as u64));
+            if text.read_line(&mut rest).map_err(|why| invalid(&why))? == 0 {
+                break;
+            }
+            let row = rest[start..].strip_suffix(",\n").filter(|_| is_in_list);
+            let row = row.and_then(|row| serde_json::from_str::<Value>(row).ok());
+            // The last row and invalid ones stay in the text.
+            is_in_list = row.is_some() || rest[start..] == head;
+            if let Some(message) = row.and_then(|row| parse_retained_message(&row).ok()) {
+                retained.push(message);
+                rest.truncate(start);
+            }
+        }
+        if rest.len() as u64 > rest_bytes_max {
+            return Err(invalid(&format!("it has more than {} MB beside retained messages", rest_bytes_max >> 20)));
+        }
+        let mut data = ImportedData::from_export(&rest)?;
+        data.retained.splice(..0, retained);
+        Ok(data)
     }
 
     /// Reads the JSON of an export.

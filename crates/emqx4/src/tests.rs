@@ -441,6 +441,32 @@ fn an_export_keeps_superusers_groups_acl_lists_and_ban_rules_out_of_the_fields_o
 }
 
 #[test]
+fn retained_messages_do_not_count_towards_the_size_of_an_import() {
+    let message = |n: u32| {
+        let (topic, properties) = (format!("t/{n}"), mqtt::Properties::NONE);
+        let (qos, created) = (mqtt::QoS::AtLeastOnce, mqtt::Epoch(7));
+        let (payload, publisher) = (&b"],\n"[..], &b"p"[..]);
+        mqtt::MessageRef { topic: &topic, payload, properties, qos, retain: true, created, expiry: None, publisher }
+            .to_message()
+    };
+    let export = |acl_bytes: usize| {
+        let mut writer = ExportWriter::new(Vec::new(), Box::new(|| ()));
+        writer.acl_file = Some(" ".repeat(acl_bytes));
+        let mut all = Vec::from_iter((0..100).map(message));
+        writer
+            .write(&Lists::default(), Default::default(), &Default::default(), "", || std::mem::take(&mut all))
+            .unwrap()
+    };
+    let text = export(10);
+    let data = ImportedData::from_large_export(&text[..], 1_000).unwrap();
+    assert!(text.len() > 10_000 && data.acl_file.is_some());
+    assert_eq!(data.retained, Vec::from_iter((0..100).map(message)));
+    assert!(ImportedData::from_large_export(&text[..text.len() / 2], 1_000).is_err(), "half a file is no export");
+    let refusal = ImportedData::from_large_export(&export(1_000)[..], 1_000).unwrap_err();
+    assert!(refusal.to_string().contains("beside retained messages"), "{refusal}");
+}
+
+#[test]
 fn damaged_files_cause_no_panic_and_only_their_damaged_entries_are_lost() {
     let dir = tempfile::tempdir().unwrap();
     write_database(dir.path());

@@ -115,8 +115,9 @@ impl<W: Write> ExportWriter<W> {
 
     /// Writes the data that 4.4 does not have. Empty fields are left out.
     fn write_own_fields(&mut self, lists: &Lists) -> io::Result<()> {
-        let special =
-            lists.users().filter(|(.., user)| user.is_superuser || user.is_platform || user.client_id.is_some());
+        let special = lists.users().filter(|(.., user)| {
+            user.is_superuser || user.is_platform || user.client_id.is_some() || user.scram.is_some()
+        });
         let users = special.map(|(kind, name, user)| ("", kind, name, user)).chain(lists.users_of_other_groups());
         let users =
             users.map(|(group, kind, name, user)| json!({"group": group, "type": kind, "login": name, "user": user}));

@@ -17,9 +17,13 @@ use crate::transfer::import::Imported;
 /// Time limit for an export or import. A million users take minutes.
 pub(crate) const JOB_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
+/// The data that no export has. Scripts read the path from standard output, so this goes to standard error.
+pub(super) const NOT_EXPORTED: &str = "Not in an export: sessions and their queues, the messages of streams and declared queues, delayed \
+    messages, the buffers and dead letters of rules, and the files in etc.\n";
+
 pub(super) const COMMANDS: &[Command] = command_table! {
-    "data export" => |call| export(call, "export"), "Export users, acls, bans and accounts to a file";
-    "data export --retained" => |call| export(call, "export?retained=true"), "Export the retained messages too";
+    "data export" => |call| export(call, "export"), "Export users, acls, bans, accounts, rules and retained messages to a file";
+    "data export --retained" => |call| export(call, "export"), "";
     "data export --tenant <Name>" => |call| export(call, &format!("tenants/{}/export", percent_encode(&call.arg(0)))), "Export one tenant with its retained messages";
     "data import <File> [Options]" => import, "Import an export of this broker or of EMQ X 4, or a directory that a join has set aside. --env JSON replaces keys of the file, --tenant NAME takes only that tenant, --restore-deleted also takes deleted tenants";
 };
@@ -35,7 +39,8 @@ fn export(call: &mut CommandCall<'_>, path: &str) -> Outcome {
     let file: ExportFile = run_job_with_progress(call, &format!("/api/v4/data/{path}"), None).map_err(failed)?;
     let path = call.api.data_dir().join("backup").join(&file.filename);
     let text = format!("The emqx data has been successfully exported to {}.\n", path.display());
-    call.print(&file, text)
+    call.print(&file, text)?;
+    Ok(call.err.write_all(if call.json { "" } else { NOT_EXPORTED }.as_bytes())?)
 }
 
 fn import(call: &mut CommandCall<'_>) -> Outcome {

@@ -98,8 +98,8 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
         let mut route = on(method, respond);
         let large =
             ["/api/v4/data/", "/api/v4/rules", "/api/v4/resources", "/api/v4/acl_lists", "/api/v4/payload_schemas"];
-        if ["/api/v4/auth_import", "/api/v4/manifest/apply"].contains(&endpoint.path) && endpoint.method == Method::POST
-        {
+        let imports = ["/api/v4/auth_import", "/api/v4/manifest/apply", "/api/v4/data/import", "/api/v4/data/file"];
+        if imports.contains(&endpoint.path) && endpoint.method == Method::POST {
             route = route.layer(DefaultBodyLimit::max(USER_IMPORT_BYTES_MAX));
         } else if large.iter().any(|start| endpoint.path.starts_with(start)) {
             // Exports, rules and uploaded files may be as large on the Unix socket as on the HTTP ports.

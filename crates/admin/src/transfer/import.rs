@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use auth::Latch;
@@ -19,7 +19,7 @@ use super::{Accounts, BATCH, Failure, TenantChoice, Transfer};
 use crate::rule_engine::import::RuleImport;
 use crate::settings::history::lenient_identity_check;
 
-/// Maximum size of an imported file, in bytes. The parsed JSON takes several times as much memory.
+/// Maximum size of an imported file without its retained messages, in bytes. The parsed JSON takes several times as much memory.
 const IMPORT_BYTES_MAX: u64 = 256 << 20;
 
 /// Maximum number of skipped entries of one kind that an answer names.
@@ -189,6 +189,11 @@ impl Transfer {
                 if file.is_dir() {
                     let text = self.export_set_aside(&file).map_err(named)?;
                     return read_export(&serde_json::from_slice(&text).map_err(Failure::import)?);
+                }
+                if env.is_empty() && file.metadata().is_ok_and(|it| it.is_file() && it.len() > IMPORT_BYTES_MAX) {
+                    let text = BufReader::new(File::open(&file).map_err(|error| unreadable(&file, &error))?);
+                    let data = ImportedData::from_large_export(text, IMPORT_BYTES_MAX);
+                    return Ok(ImportContent::Export(Box::new(data.map_err(|why| named(why.to_string()))?)));
                 }
                 if let Some(bytes) = read_if_archive(&file)? {
                     return self.read_archive_content(&bytes).map_err(|failure| named(failure.message));

@@ -18,7 +18,7 @@ import { t } from "../words.js";
  */
 
 /** Bytes of the longest request that a node reads. */
-const BODY_MAX = 8_000_000;
+const BODY_MAX = 90_000_000;
 
 /** Names of skipped entries that are shown for each kind. */
 const NAMES_MAX = 20;
@@ -45,7 +45,7 @@ function Files() {
       const body = { filename: name, ...content };
       // The node closes the connection at longer bodies, without an answer.
       const isTooLarge = new Blob([JSON.stringify(body)]).size > BODY_MAX;
-      if (isTooLarge) throw new Error(t("The file is larger than 8 MB. Copy it to data/backup on the host of the node."));
+      if (isTooLarge) throw new Error(t("The file is larger than 90 MB. Copy it to data/backup on the host of the node."));
       await request("POST", "data/file", { body });
       found.reload();
     };
@@ -105,7 +105,7 @@ function Files() {
   return html`
     <${Page} title=${t("Backups")} actions=${actions}>
       <${Card}>
-        <p>${t("A backup has the settings of the cluster, tenants, users, ACL rules, bans, accounts, rules, resources, schemas, and the definitions of streams and queues. Protect it: it has password hashes, and the secrets of resources and settings as plain text.")}</p>
+        <p>${t("A backup has the settings of the cluster, tenants, users, ACL rules, bans, accounts, rules, resources, schemas, and the definitions of streams and queues. Unless a schedule made it, it has the retained messages too. Protect it: it has password hashes, and the secrets of resources and settings as plain text.")}</p>
         <p>${t("It lacks the directory etc of each node, with its files of settings and certificates. It also lacks sessions, and the messages that wait or are in streams.")}</p>
       <//>
       <${Card} title=${t("Files")}>
@@ -123,10 +123,9 @@ function makeExport(reload) {
   ask({
     title: t("Make a backup"),
     text: html`<p>${t("This node writes a file with the data of the whole cluster. Clients are not affected.")}</p><${Progress} />`,
-    fields: [{ name: "retained", label: t("With the retained messages"), type: "checkbox" }],
     yes: t("Make a backup"),
-    action: async ({ retained }) => {
-      const { data } = await request("POST", "data/export", { query: { retained: retained === "true" || undefined } });
+    action: async () => {
+      const { data } = await request("POST", "data/export");
       note(t("{name} is ready.", { name: data.filename }));
       reload();
     },

@@ -28,8 +28,8 @@ export const cluster = {
   "Open in a tab": "在新标签页中打开",
   "This is a file of the type {type}.": "这是类型为 {type} 的文件。",
   "Only administrators see the backups.": "只有管理员可以查看备份。",
-  "The file is larger than 8 MB. Copy it to data/backup on the host of the node.":
-    "文件超过 8 MB，请将其复制到节点主机的 data/backup 目录。",
+  "The file is larger than 90 MB. Copy it to data/backup on the host of the node.":
+    "文件超过 90 MB，请将其复制到节点主机的 data/backup 目录。",
   "{name} is uploaded.": "{name} 已上传。",
   "Replace {name}?": "替换 {name}？",
   "The node has a file of that name already. Its content is lost.": "节点上已有同名文件，其内容将丢失。",
@@ -43,15 +43,14 @@ export const cluster = {
   "Download or delete it on the dashboard of this node.": "请在该节点的 Dashboard 中下载或删除。",
   "Upload a file": "上传文件",
   "Make a backup": "创建备份",
-  "A backup has the settings of the cluster, tenants, users, ACL rules, bans, accounts, rules, resources, schemas, and the definitions of streams and queues. Protect it: it has password hashes, and the secrets of resources and settings as plain text.":
-    "备份包含集群配置、租户、用户、访问规则、黑名单、账号、规则、资源、Schema，以及消息流和队列的定义。请妥善保管：其中有密码哈希，资源和配置中的密钥是明文。",
+  "A backup has the settings of the cluster, tenants, users, ACL rules, bans, accounts, rules, resources, schemas, and the definitions of streams and queues. Unless a schedule made it, it has the retained messages too. Protect it: it has password hashes, and the secrets of resources and settings as plain text.":
+    "备份包含集群配置、租户、用户、访问规则、黑名单、账号、规则、资源、Schema，以及消息流和队列的定义。非定时生成的备份还包含保留消息。请妥善保管：其中有密码哈希，资源和配置中的密钥是明文。",
   "It lacks the directory etc of each node, with its files of settings and certificates. It also lacks sessions, and the messages that wait or are in streams.":
     "备份不包含每个节点的 etc 目录（配置文件和证书），也不包含会话、等待中的消息和消息流中的消息。",
   Files: "文件",
   "There is no backup yet.": "尚无备份。",
   "This node writes a file with the data of the whole cluster. Clients are not affected.":
     "本节点把整个集群的数据写入文件，客户端不受影响。",
-  "With the retained messages": "包含保留消息",
   "{name} is ready.": "{name} 已创建。",
   "Import {name}?": "导入 {name}？",
   "Entries of the same name get the values of the file, others are added, and nothing is deleted. Accounts of the dashboard get the passwords in the file, yours too.":

@@ -502,7 +502,8 @@ fn commands_have_the_texts_and_exit_statuses_of_4_4() {
     let mut cases = composed_cases(&harness);
     cases.extend(CASES.iter().map(|&(line, status, text)| (line, status, text.to_owned())));
     for (line, status, text) in &cases {
-        assert_eq!(harness.run(line), (*status, text.clone(), String::new()), "emqx_ctl {line}");
+        let note = if line.starts_with("data export") { crate::ctl::data::NOT_EXPORTED } else { "" };
+        assert_eq!(harness.run(line), (*status, text.clone(), note.to_owned()), "emqx_ctl {line}");
         // With --json the exit status is the same, and only failures have `error` and `message`.
         let (json_status, document) = harness.run_json(line);
         assert_eq!(json_status, *status, "emqx_ctl {line} --json: {document}");
