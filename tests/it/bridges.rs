@@ -388,10 +388,9 @@ fn after_an_outage_both_sides_keep_the_retained_messages_that_have_changed() {
 #[test]
 fn neither_a_bridge_nor_a_source_publishes_to_sys_or_loses_a_delayed_message() {
     let mut node = new_node();
-    node.env("EMQX_LOADED_MODULES", "emqx_mod_delayed");
     node.set("module.delayed.max_delayed_messages", "1");
     let mut hub = Node::new();
-    hub.env("EMQX_LOADED_MODULES", "emqx_mod_presence");
+    hub.set("plugins.preset.emqx_mod_delayed", "off");
     fs::write(hub.root.join("etc/acl.conf"), "{allow, all}.\n").unwrap();
     hub.start();
     let from_hub =

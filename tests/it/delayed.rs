@@ -93,7 +93,7 @@ fn invalid_and_too_many_delayed_messages_are_refused() {
     }
     let mut old = node.connect("old").level(Level::V311).open();
     old.send_publish("$delayed/x/t", b"x", 1, false, vec![]);
-    assert_eq!(old.ended(), None, "a PUBACK would pass for an acceptance");
+    assert!(matches!(old.packet(), Packet::Closed), "a PUBACK would pass for an acceptance");
     client.publish("end", "end", 1);
     assert!(client.lines_until("end").is_empty());
 }

@@ -100,7 +100,7 @@ fn a_retained_message_is_stored_or_refused() {
     assert_eq!([1, 2].map(|qos| client.publish_with("firmware", "too long", qos, true, vec![])), [0x97; 2]);
     let mut old = node.connect("old").level(crate::client::Level::V311).open();
     old.send_publish("firmware", b"too long", 1, true, vec![]);
-    assert_eq!(old.ended(), None);
+    assert!(matches!(old.packet(), crate::client::Packet::Closed));
     assert_eq!(value(), "fits");
     assert_eq!(node.retained(), ["firmware"]);
 }

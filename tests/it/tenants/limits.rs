@@ -203,7 +203,7 @@ fn no_kind_of_message_exceeds_the_retained_bytes() {
     assert_eq!(subscriber.message().text(), "at most once");
     let mut old = acme(node, "old").level(Level::V311).open();
     old.send_publish("b", b"version 3", 1, true, vec![]);
-    assert_eq!(old.ended(), None);
+    assert!(matches!(old.packet(), crate::client::Packet::Closed));
     drop(acme(node, "w").will("b", "last will", 1, true).open());
     assert_eq!(subscriber.message().text(), "last will");
     publisher.retain("$delayed/0/b", "delayed");

@@ -36,7 +36,7 @@ const PART_BYTES: u64 = 512 << 10;
 const BASE64: &str = "base64";
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    POST "/api/v4/data/export" export, "Writes users, ACL rules, bans, accounts, rules, resources, retained messages and the settings of the cluster to a file in data/backup. It lacks sessions, and the messages of queues, streams and buffers. With ?retained=false also the retained messages." -> ExportFile where ["retained"];
+    POST "/api/v4/data/export" export, "Writes users, ACL rules, bans, accounts, rules, resources, retained messages and the settings of the cluster to a file in data/backup. It lacks sessions, and the messages of queues, streams and buffers. ?retained=false leaves the retained messages out." -> ExportFile where ["retained"];
     GET "/api/v4/data/export" files, "Lists the files of exports of all running nodes, the oldest first." -> Vec<ExportFile>;
     GET "/api/v4/data/file/{file}" read, "Returns the text of a file of this node." -> WithoutEnvelope<FileText>;
     POST "/api/v4/data/file" upload, "Stores a file on this node. Fields: file (its text), filename, and encoding (base64) for an archive." (UploadBody) -> Stored;

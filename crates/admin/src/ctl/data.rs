@@ -22,8 +22,8 @@ pub(super) const NOT_EXPORTED: &str = "Not in an export: sessions and their queu
     messages, the buffers and dead letters of rules, and the files in etc.\n";
 
 pub(super) const COMMANDS: &[Command] = command_table! {
-    "data export" => |call| export(call, "export"), "Export users, acls, bans, accounts, rules and retained messages to a file";
-    "data export --retained" => |call| export(call, "export"), "";
+    "data export" => |call| export(call, "export?retained=true"), "Export users, acls, bans, accounts, rules and retained messages to a file";
+    "data export --retained" => |call| export(call, "export?retained=true"), "";
     "data export --tenant <Name>" => |call| export(call, &format!("tenants/{}/export", percent_encode(&call.arg(0)))), "Export one tenant with its retained messages";
     "data import <File> [Options]" => import, "Import an export of this broker or of EMQ X 4, or a directory that a join has set aside. --env JSON replaces keys of the file, --tenant NAME takes only that tenant, --restore-deleted also takes deleted tenants";
 };

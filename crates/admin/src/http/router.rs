@@ -36,7 +36,7 @@ const SOCKET_BODY_BYTES_MAX: usize = 64 * 1024;
 /// Maximum size of a request body, in bytes, as in 4.4. Bodies are only read after authentication.
 const BODY_BYTES_MAX: usize = 8_000_000;
 
-/// Maximum size of an import of MQTT users or of a manifest, in bytes: a file of 64 MB in base64.
+/// Maximum size of an import of MQTT users, of a manifest or of an export, in bytes: a file of 64 MB in base64.
 const USER_IMPORT_BYTES_MAX: usize = 90_000_000;
 
 /// Maximum size of the body of a login request, which anybody may send.

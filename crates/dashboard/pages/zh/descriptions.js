@@ -1156,8 +1156,8 @@ export const descriptions = {
     "规则跳过 Broker 在 `$SYS` 下的消息，即使规则指定了这些主题。",
   "With `on` or `on, qos0` to `on, qos2`, an event that a rule uses is also published as JSON to `$events/NAME`. The names: client_connected, client_disconnected, session_subscribed, session_unsubscribed, message_delivered, message_acked, message_dropped.":
     "设为 `on` 或 `on, qos0` 至 `on, qos2` 时，规则使用的事件还会以 JSON 发布到 `$events/NAME`。名称：client_connected、client_disconnected、session_subscribed、session_unsubscribed、message_delivered、message_acked、message_dropped。",
-  "Writes users, ACL rules, bans, accounts, rules, resources and the settings of the cluster to a file in data/backup. With ?retained=true also the retained messages.":
-    "把用户、访问规则、封禁、账号、规则、资源和集群级配置写入 data/backup 中的文件。带 ?retained=true 时包含保留消息。",
+  "Writes users, ACL rules, bans, accounts, rules, resources, retained messages and the settings of the cluster to a file in data/backup. It lacks sessions, and the messages of queues, streams and buffers. ?retained=false leaves the retained messages out.":
+    "把用户、访问规则、封禁、账号、规则、资源、保留消息和集群级配置写入 data/backup 中的文件。不含会话，也不含队列、消息流和缓冲区中的消息。带 ?retained=false 时不含保留消息。",
   "Lists the files of exports of all running nodes, the oldest first.": "列出所有运行中节点的导出文件，最早的在前。",
   "Returns the text of a file of this node.": "返回本节点某文件的内容。",
   "Stores a file on this node. Fields: file (its text), filename.": "在本节点保存文件。字段：file（内容）、filename。",

@@ -693,6 +693,19 @@ fn a_qos_2_message_is_given_up_if_its_pubrel_does_not_come_in_time() {
     assert_eq!(harness.payloads(c), ["first", "another"]);
 }
 
+#[test]
+fn by_default_a_repeated_qos_2_message_is_known_after_any_time() {
+    let mut harness = Harness::new(1, 1);
+    let c = harness.connect(0, "c", ConnectOptions { keep_alive: 0, ..V5 });
+    harness.got(c);
+    harness.subscribe(c, "t", 0);
+    for _ in 0..2 {
+        harness.publish(c, "t", "once", 2);
+        harness.wait(400_000);
+    }
+    assert_eq!(harness.payloads(c), ["once"]);
+}
+
 /// The disk may be slow, and the client may repeat its message meanwhile.
 #[test]
 fn a_repeated_retained_qos_2_message_is_answered_when_it_is_on_disk() {

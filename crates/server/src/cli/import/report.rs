@@ -130,7 +130,7 @@ impl ImportReport {
             let topics = messages.iter().map(|message| message.view().topic.to_owned());
             leave_out("retained messages", "the plugin emqx_retainer is off", topics.collect());
         }
-        if !settings.modules.delayed {
+        if !settings.modules.loaded.is_listed_on("emqx_mod_delayed") {
             let messages = std::mem::take(&mut data.delayed);
             let topics = messages.iter().map(|delayed| delayed.message.view().topic.to_owned());
             leave_out("delayed messages", "the module emqx_mod_delayed is off", topics.collect());
