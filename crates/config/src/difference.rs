@@ -136,6 +136,9 @@ pub(crate) fn effective_value<'a>(values: &'a Values, key: &str) -> Option<&'a s
 }
 
 fn has_object(values: &Values, object: &str) -> bool {
-    values.entry(object).is_some()
-        || (!object.starts_with("listener.") && !values.names_under_prefix(object).is_empty())
+    match object.split_once('.') {
+        Some(("listener", _)) => values.entry(object).is_some(),
+        Some(("zone", name)) => values.zone_names().contains(&name),
+        _ => values.entry(object).is_some() || !values.names_under_prefix(object).is_empty(),
+    }
 }

@@ -53,7 +53,7 @@ impl Values {
         let shipped = Values::shipped().text(key);
         // A zone key that is not set inherits its value from `mqtt.…`, so setting it counts as a change even with the
         // default value.
-        let is_added = shipped.is_none() && row.key.contains('$');
+        let is_added = shipped.is_none() && row.key.contains('$') && self.entry(key).is_some();
         let usual = shipped.or(row.default);
         is_added || (!self.has_value_of(key, usual) && self.value_or_default(key, row) != usual)
     }
@@ -104,18 +104,32 @@ impl Values {
         find_declaration(key).map_or("core", |(group, _)| group)
     }
 
+    fn keys_of_listeners_and_zones(&self) -> Vec<String> {
+        let rows = all_rows().filter(|row| row.effect == Effect::Works && row.key.matches('$').count() == 1);
+        let keys = rows.filter_map(|row| row.key.split_once(".$name.")).flat_map(|(kind, word)| {
+            let names = match kind {
+                "zone" => self.zone_names(),
+                _ if kind.starts_with("listener.") => self.names_under_prefix(kind),
+                _ => Vec::new(),
+            };
+            names.into_iter().map(move |name| format!("{kind}.{name}.{word}"))
+        });
+        keys.collect()
+    }
+
     fn value_or_default(&self, key: &str, row: &Row) -> Option<&str> {
         self.entry(key).map(|(value, _)| value).or(row.default)
     }
 }
 
 impl Settings {
-    /// Returns [`Values::list_settings`], plus the keys that only the next start sets, plus `further` if it is a valid key.
+    /// Returns [`Values::list_settings`], plus the unset keys of each listener and zone, those that only the next start sets, and `further`
+    /// if it is a valid key.
     pub fn list_settings(&self, further: Option<&str>) -> Vec<ListedSetting> {
-        let waiting = self.waiting_for_restart();
+        let (waiting, of_objects) = (self.waiting_for_restart(), self.values.keys_of_listeners_and_zones());
         let unset = |key| Some(listed_setting(key, find_declaration(key)?.1, effective_value(&self.values, key), None));
         let mut all = self.values.list_settings();
-        all.extend(waiting.iter().map(String::as_str).chain(further).filter_map(unset));
+        all.extend(waiting.iter().chain(&of_objects).map(String::as_str).chain(further).filter_map(unset));
         all.sort_by(|a, b| a.key.cmp(&b.key));
         all.dedup_by(|a, b| a.key == b.key);
         all
@@ -169,5 +183,20 @@ mod tests {
         assert!(inflight.has_effect && !find("node.process_limit").has_effect);
         let unset = find("mqtt.max_topic_levels");
         assert!(unset.origin.is_none() && unset.value.as_deref() == unset.default && !unset.description.is_empty());
+    }
+
+    #[test]
+    fn the_settings_of_listeners_and_their_zones_are_listed_without_a_line() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(root.path().join("etc")).unwrap();
+        let lines = "listener.tcp.plant = 1883\nlistener.tcp.plant.zone = hall\nmqtt.max_packet_size = 2MB\n";
+        std::fs::write(root.path().join("etc/emqx.conf"), lines).unwrap();
+        let settings = load(root.path(), &Environment::default()).unwrap();
+        let all = settings.list_settings(None);
+        let value = |key: &str| all.iter().find(|setting| setting.key == key).map(|setting| setting.value.as_deref());
+        assert_eq!(value("zone.hall.max_packet_size"), Some(Some("2MB")));
+        assert_eq!(value("listener.tcp.plant.backlog"), Some(Some("1024")));
+        assert_eq!(value("zone.other.max_packet_size"), None);
+        assert!(!settings.values.is_changed("zone.hall.max_packet_size"));
     }
 }

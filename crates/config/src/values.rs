@@ -109,6 +109,13 @@ impl Values {
         words
     }
 
+    /// Returns the zones that have a key, or that a listener names.
+    pub(crate) fn zone_names(&self) -> Vec<&str> {
+        let named = self.iter().filter(|(key, _)| key.starts_with("listener.") && key.ends_with(".zone"));
+        let all = BTreeSet::from_iter(named.map(|(_, zone)| zone).chain(self.names_under_prefix("zone")));
+        all.into_iter().collect()
+    }
+
     /// Returns true if the key still has the value with which its file came, so the user has not chosen it.
     pub fn is_as_shipped(&self, key: &str) -> bool {
         [Values::shipped(), Values::distributed()].iter().any(|original| self.has_value_of(key, original.text(key)))
