@@ -4,6 +4,8 @@
 set -euo pipefail
 # A drain has no need to move replicated sessions.
 SETTINGS="mqtt.session_durability=memory"
+# A value of the cluster overrides this line.
+SETTINGS+=" mqtt.max_clientid_len=65535"
 . "$(dirname "$0")/dashboard/lib.sh"
 # The steps about listeners stop a node, so they are last.
 browse lists draining settings listeners

@@ -212,7 +212,7 @@ await step("users, bans, ACL rules and the password are changed by the customer"
   await act("Change", row("valve"), { superuser: true });
   await act("Remove", row("meter"));
   assert.deepEqual((await inAcme("auth_username")).map((one) => one.username).sort(), ["pump", "valve"]);
-  const allowed = async (login) => mayPublish(await connect(a, "probe", login), "safe");
+  const allowed = async (login) => mayPublish(await connect(a, `probe-${login.username}`, login), "safe");
   await open("bans");
   for (const [as, who] of [["peerhost_net", "127.0.0.0/8"], ["clientid_re", "^pro"], ["username_re", "."]]) {
     await act("Add", page, { as: [as], who });
