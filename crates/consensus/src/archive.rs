@@ -13,8 +13,9 @@ pub(crate) struct Archive {
     /// The index before the first archived entry, and the index of the last archived entry.
     pub base: u64,
     pub last: u64,
-    /// Unused. The format of checkpoints has a number here.
-    reserved: u64,
+    /// Raft log entries up to this index must not be sent to other replicas, which may not support the state machine version
+    /// of these entries.
+    pub withheld: u64,
     /// The first index of each term, and the term.
     terms: VecDeque<(u64, u64)>,
     spans: VecDeque<EntrySpan>,

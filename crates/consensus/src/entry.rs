@@ -66,7 +66,7 @@ impl<M: Machine> EntryApplier<'_, M> {
 
     /// Begins to apply an entry. Returns `None` for the first entry of a leader, which is empty.
     pub fn begin(&mut self, entry: &Entry) -> Option<ApplyProgress> {
-        let EntryApplier { machine, ledger, journal, own, history, .. } = self;
+        let EntryApplier { machine, ledger, log, journal, own, history, .. } = self;
         let (EntryHead { time, lost, forgotten }, proposals) = parse(entry)?;
         let (mut proposals, mut steps) = (proposals.peekable(), VecDeque::new());
         ledger.time = LogTime { time: time.time.max(ledger.time.time), ..time };
@@ -81,6 +81,9 @@ impl<M: Machine> EntryApplier<'_, M> {
             history: history.digest(),
         };
         let mut settled = proposals.peek().filter(|first| first.number == 0).map_or(&[][..], |first| first.bytes.0);
+        if position.machine_version < machine.applied_version() {
+            log.archive.withheld = entry.index;
+        }
         machine.begin(position);
         for Proposal { node, run, number, seen, bytes: Raw(bytes) } in proposals.filter(|p| ledger.admit(p)) {
             steps.extend((number == 1).then_some(ApplyStep::Lose(node, None)));

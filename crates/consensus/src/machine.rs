@@ -58,13 +58,19 @@ pub struct WorkSinceCheckpoint {
     pub freed: u64,
     /// The work that a restart would have to repeat, as an equivalent number of log bytes.
     pub effort: u64,
+    /// True if the previous release would replay some of the entries since the last checkpoint differently.
+    pub needs_new_version: bool,
 }
 
 impl std::ops::Add for WorkSinceCheckpoint {
     type Output = WorkSinceCheckpoint;
 
     fn add(self, other: WorkSinceCheckpoint) -> WorkSinceCheckpoint {
-        WorkSinceCheckpoint { freed: self.freed + other.freed, effort: self.effort + other.effort }
+        WorkSinceCheckpoint {
+            freed: self.freed + other.freed,
+            effort: self.effort + other.effort,
+            needs_new_version: self.needs_new_version || other.needs_new_version,
+        }
     }
 }
 

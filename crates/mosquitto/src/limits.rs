@@ -81,7 +81,9 @@ impl Zones<'_> {
         } else {
             let megabytes = kept.max(QUEUE_BYTES) >> 20;
             self.set("max_mqueue_bytes", format!("{megabytes}MB"), origin);
-            let text = "and then drops its oldest message. Mosquitto keeps fewer, and drops the newest";
+            origin.into_iter().for_each(|place| self.set("mqueue_overflow", "drop_oldest", Some(place)));
+            let then = if origin.is_some() { "drops its oldest message" } else { "holds its publishers back" };
+            let text = format!("and then {then}. Mosquitto keeps fewer, and drops the newest");
             self.out.note(
                 origin.unwrap_or(&self.conf.place),
                 format!("the queue of a client holds {megabytes} MB, {text}"),

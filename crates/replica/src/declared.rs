@@ -17,6 +17,7 @@ use streams::log::{Extent, Failure, Form, History, ItemId};
 
 use crate::queues::item::QueueItem;
 use crate::queues::queue::QueueLimits;
+use crate::request::AUTO;
 
 /// The start of the facts, with the number of their format. It is invalid as `ConnectionFacts`, so client lists omit the session.
 const TAG: &[u8] = &[0xff, 0xfe, 1];
@@ -44,7 +45,7 @@ impl Declared {
     /// The limits of the session's own queue. The work queue of a declared queue has the same.
     pub fn limits(&self) -> QueueLimits {
         let (count, bytes) = match self.declaration.terms {
-            Terms::Queue(terms) => (terms.max_jobs.into(), terms.max_bytes),
+            Terms::Queue(terms) => (u64::from(terms.max_jobs).min(u64::from(AUTO - 1)), terms.max_bytes),
             Terms::Stream(terms) if terms.refuses => (0, terms.max_bytes),
             Terms::Stream(terms) => (0, terms.max_bytes.saturating_mul(2).saturating_add(HEAD_BYTES)),
         };

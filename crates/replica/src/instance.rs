@@ -30,6 +30,7 @@ use crate::remote::wire::{self, Call};
 use crate::request::{Extension, RequestBatch, has_only_node_reports, has_subscription, withdraw_refused};
 use crate::route_feed::{self, RouteFeed};
 use crate::sessions::Sessions;
+use crate::shortage::holding::HoldWatch;
 use crate::shortage::reaction::ShortageState;
 use crate::shortage::rezoning::ZoneLimitUpdater;
 
@@ -122,6 +123,7 @@ pub struct Replica {
     starts_until: u64,
     pub(crate) shortages: ShortageState,
     pub(crate) rezoning: ZoneLimitUpdater,
+    pub(crate) holds: HoldWatch,
     /// True if no member is configured for replicated sessions, as last sent to the shards in [`Notice::Unwanted`].
     is_unwanted: bool,
     /// The value last sent to the shards in [`Notice::Alone`].
@@ -175,6 +177,7 @@ impl Replica {
             starts_until: now.at + START_MS,
             shortages: ShortageState::default(),
             rezoning: ZoneLimitUpdater::default(),
+            holds: HoldWatch::default(),
             is_unwanted: false,
             is_alone: None,
             ids: None,
@@ -376,8 +379,10 @@ impl Replica {
             || self.has_new_fetches
         {
             Some(now.at)
-        } else {
+        } else if self.holds.held.is_empty() && self.sessions().refusing.is_empty() {
             self.group.wake_at(now)
+        } else {
+            self.group.wake_at(now).map(|at| at.min(self.sweep_at))
         }
     }
 
@@ -426,6 +431,9 @@ impl Replica {
         self.offer_work_queues(now);
         let mut requests = self.sweep.step(self.group.machine(), now);
         self.workers.step(self.group.machine(), now, &mut requests);
+        let shortage = self.group.shortage(now);
+        self.holds.find_takers(self.group.machine_mut(), now);
+        self.holds.end_long_holds(self.group.machine_mut(), shortage, now, &mut requests);
         let is_busy = self.group.unconfirmed_proposals().any(|(tag, _)| matches!(tag, ProposalOrigin::Replica));
         if self.group.leader(now) != Some(self.node) || is_busy {
             return;

@@ -103,7 +103,7 @@ pub enum Notice {
     Retain(Message, cluster::Stamp),
     /// The answer to the read with this number.
     Fetched(u64, BlobContents),
-    /// Says whether messages that match this filter are refused because a subscriber's queue is full.
+    /// Sets or removes a filter with its [`crate::shortage::marks::Mark`], such as that of a full queue.
     Refusing(Arc<str>, bool),
     /// The ids of the buffers that have reached their limits.
     FullBuffers(BTreeSet<Arc<str>>),

@@ -38,6 +38,7 @@ use crate::notice::{Notices, WantedEvents};
 use crate::readers::ReadRuleSource;
 use crate::request::RequestBatch;
 use crate::shortage::census::Census;
+use crate::shortage::holding::HeldFilters;
 use dividing::LocalDivision;
 use growth::QueueGrowth;
 use imports::PendingImports;
@@ -90,6 +91,7 @@ pub struct Replicas {
     growth: QueueGrowth,
     /// One for each resource that can be short.
     censuses: [Census; 2],
+    held_filters: HeldFilters,
     budget: ReplicaBudget,
     may_found: bool,
     is_stopping: bool,
@@ -127,6 +129,7 @@ impl Replicas {
             capacity: Capacity::default(),
             growth: QueueGrowth::default(),
             censuses: Default::default(),
+            held_filters: HeldFilters::default(),
             budget: ReplicaBudget::default(),
             may_found: true,
             is_stopping: false,

@@ -189,6 +189,18 @@ pub enum Extension<'a> {
     /// machine version 4.
     DropQos0(AttachmentToken, u64),
     Declared(#[serde(borrow)] DeclaredRequest<'a>),
+    /// A message of this size has passed the hold of a queue with `auto`, which drops its oldest for it. With `is_short` that is
+    /// a large backlog in a shortage, and otherwise a full queue. This variant and the next need state machine version 6.
+    Displace {
+        topic: &'a str,
+        bytes: u64,
+        is_short: bool,
+    },
+    /// The queue with `auto` of this client id or shared group drops its oldest messages until its consumer acknowledges again.
+    GiveWay {
+        name: &'a str,
+        is_group: bool,
+    },
 }
 
 /// A request about streams and declared queues. Their creation needs state machine version 5.
@@ -241,6 +253,10 @@ pub struct ImportedSessionState {
     pub dropped: u32,
 }
 
+/// The limit by count that stands for `mqueue_overflow = auto`. Such a queue refuses until it gives way. Release 0.6 takes the
+/// number for a limit that is never reached.
+pub const AUTO: u32 = u32::MAX;
+
 /// The settings of a zone for a session's queue. A limit of 0 means no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueRules {
@@ -255,13 +271,21 @@ impl QueueRules {
     pub fn from_zone(zone: &Zone) -> QueueRules {
         // In a mailbox the limit applies to each priority separately.
         let queues = 1 + zone.mqueue_priorities.iter().map(|(_, priority)| priority).collect::<BTreeSet<_>>().len();
-        QueueRules {
-            count: zone.max_mqueue_len.and_then(|max| max.checked_mul(queues)?.try_into().ok()).unwrap_or(0),
+        let is_auto = zone.mqueue_overflow == OverflowPolicy::Auto;
+        let rules = QueueRules {
+            count: if is_auto { AUTO } else { 0 },
             bytes: zone.max_mqueue_bytes.unwrap_or(0),
-            refuses: zone.mqueue_overflow == OverflowPolicy::Refuse,
+            refuses: zone.mqueue_overflow != OverflowPolicy::DropOldest,
             qos0: zone.max_mqueue_qos0_len.map_or(0, |len| u32::try_from(len).unwrap_or(u32::MAX)),
             keeps_qos0: zone.mqueue_store_qos0,
-        }
+        };
+        rules.with_count(zone.max_mqueue_len.map(|max| max.saturating_mul(queues).try_into().unwrap_or(u32::MAX)))
+    }
+
+    /// Applies a limit by count, with which `auto` drops.
+    pub(crate) fn with_count(self, count: Option<u32>) -> QueueRules {
+        let refuses = self.refuses && self.count != AUTO;
+        count.map_or(self, |count| QueueRules { count: count.min(AUTO - 1), refuses, ..self })
     }
 
     /// Writes these settings into the fields in which a session stores them.

@@ -16,7 +16,9 @@ use crate::notice::BacklogSummary;
 use crate::queues::item::QueueItem;
 use crate::queues::packed::SessionQueue;
 use crate::queues::queue::{Queue, QueueLimits};
-use crate::request::{ConnAddress, ConnectionFacts, QueueRules, SessionParameters, SessionRules, Subscription, Will};
+use crate::request::{
+    AUTO, ConnAddress, ConnectionFacts, QueueRules, SessionParameters, SessionRules, Subscription, Will,
+};
 use crate::unreleased::AwaitingRel;
 
 /// One replicated session. `sessions/merge.rs` says how each field is treated when two Raft histories merge.
@@ -166,6 +168,23 @@ impl Session {
     pub fn queue_rules(&self) -> QueueRules {
         let QueueLimits { count, bytes, refuses, qos0, .. } = self.queue_limits();
         QueueRules { count: count as u32, bytes, refuses, qos0, keeps_qos0: self.rules.keeps_qos0 }
+    }
+
+    /// Returns false if the session has no client, and so keeps its rules. The caller gives the queue its new limits.
+    pub fn set_queue_rules(&mut self, rules: QueueRules) -> bool {
+        // Unpack the queue before its limits change, because its size was accounted under the old limits.
+        self.queue_mut();
+        let Some(mut facts) = codec::take::<ConnectionFacts<'_>>(&mut &*self.facts) else { return false };
+        rules.write_into(&mut self.rules, &mut facts);
+        let mut bytes = Vec::new();
+        codec::put(&mut bytes, &facts);
+        self.facts = bytes.into();
+        true
+    }
+
+    /// True if the queue has `auto`, and has stopped holding its publishers back.
+    pub fn has_given_way(&self) -> bool {
+        self.rules.queue_max == AUTO
     }
 
     pub fn backlog_summary(&self) -> BacklogSummary {

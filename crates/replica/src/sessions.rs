@@ -10,6 +10,7 @@ mod division;
 mod entry;
 mod events;
 mod groups;
+mod holding;
 pub(crate) mod jobs;
 mod limits;
 mod machine;
@@ -56,6 +57,7 @@ use crate::relays::formats::RelayProgress;
 use crate::remote::audience::Audience;
 use crate::request::{AttachmentToken, SessionUpdate, Subscription};
 use crate::session::{DetachReason, Session, SessionPresence};
+use crate::shortage::marks::Mark;
 use crate::table::SessionTable;
 use crate::views::trace::ReplicaTrace;
 use queues::{PinnedAddresses, QueueFill};
@@ -151,10 +153,12 @@ pub struct Sessions {
     used_queues: u64,
     /// The size of a snapshot of the sessions, without their queues.
     session_bytes: u64,
-    /// Queues that are near their limit, and whether each refuses its publishers.
-    pub(crate) crowded: BTreeMap<QueueOwner, bool>,
-    /// The filters of the queues that refuse their publishers, each with the number of such queues.
+    /// Queues that are near their limit. Those that refuse their publishers have the mark of their filters.
+    pub(crate) crowded: BTreeMap<QueueOwner, Option<Mark>>,
+    /// The marked filters that the shards know, each with the number of its queues.
     pub(crate) refusing: BTreeMap<Arc<str>, u32>,
+    /// The time since which this process has seen a queue hold its publishers without an acknowledgement of its consumer.
+    pub(crate) held_since: BTreeMap<QueueOwner, u64>,
     /// Messages that this process has seen dropped from full queues.
     pub(crate) dropped: u64,
     /// The dropped messages by reason and client, until the driver takes them.
@@ -197,7 +201,7 @@ pub struct Sessions {
 
 impl Sessions {
     /// The latest version of this state machine's behaviour, for [`consensus::Setup::machine_version`]. See `versions.rs`.
-    pub const MACHINE_VERSION: u8 = 5;
+    pub const MACHINE_VERSION: u8 = 6;
     /// Work steps per slice, for [`consensus::Setup::slice`]: some milliseconds. A step is a request, or one message for one
     /// queue.
     pub const SLICE: u64 = 8_192;
@@ -231,6 +235,7 @@ impl Sessions {
             session_bytes: 0,
             crowded: BTreeMap::new(),
             refusing: BTreeMap::new(),
+            held_since: BTreeMap::new(),
             dropped: 0,
             drops: model::drops::Drops::default(),
             at: EntryInfo::default(),
@@ -367,8 +372,10 @@ impl Sessions {
         self.add_to_indexes(slot);
         self.session_bytes =
             self.session_bytes + new.map_or(0, subscription_bytes) - old.as_ref().map_or(0, subscription_bytes);
-        if self.crowded.get(&QueueOwner::Session(slot)) == Some(&true) && split_shared_filter(filter).is_none() {
-            self.adjust_full_queue_count(filter, i32::from(new.is_some()) - i32::from(old.is_some()));
+        if let Some(&Some(mark)) = self.crowded.get(&QueueOwner::Session(slot))
+            && split_shared_filter(filter).is_none()
+        {
+            self.adjust_full_queue_count(&mark.on(filter), i32::from(new.is_some()) - i32::from(old.is_some()));
         }
         old
     }

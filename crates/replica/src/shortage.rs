@@ -3,6 +3,8 @@
 
 pub mod admission;
 pub(crate) mod census;
+pub(crate) mod holding;
+pub mod marks;
 pub(crate) mod queue_trimming;
 pub(crate) mod reaction;
 pub(crate) mod rezoning;

@@ -37,6 +37,8 @@ pub(crate) struct PostponedPacket {
     pub serial: u64,
     pub ack: AckTicket,
     pub is_dup: bool,
+    /// True if the message has waited for a full queue, and does not wait again.
+    pub was_held: bool,
 }
 
 /// A PUBLISH that has passed its checks, and waits for the routes of some session groups.

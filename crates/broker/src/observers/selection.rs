@@ -42,7 +42,16 @@ impl Selector {
         self.0.extend((kinds != 0).then_some((kinds, scope)));
         self
     }
+
+    /// Says that the observer has a sink for the messages in this scope, which a full queue must not starve (ADR 0167).
+    pub fn and_sink(mut self, scope: SelectorScope) -> Selector {
+        self.0.push((SINK, scope));
+        self
+    }
 }
+
+/// The mask of a scope that selects no event, and only names the messages of a sink.
+const SINK: u32 = 0;
 
 const fn event_kind_bit(kind: EventKind) -> u32 {
     1 << kind as u32
@@ -129,6 +138,13 @@ impl Selection {
         let mut kinds = 0;
         self.for_each_match(client, message, |entry| kinds |= entry.kinds);
         kinds & OF_MESSAGES != 0
+    }
+
+    /// True if a sink takes the messages to this topic.
+    pub(crate) fn has_sink(&self, topic: &str) -> bool {
+        let mut has_sink = self.others.iter().any(|(entry, _)| entry.kinds == SINK);
+        self.find_by_topic(topic, |entry| has_sink |= entry.kinds == SINK);
+        has_sink
     }
 
     /// False if no observer wants any event about a message to this topic, whoever publishes or receives it.

@@ -64,9 +64,14 @@ impl ShardSessions {
     /// The time of the next timer that belongs to no client of the directory.
     #[inline]
     pub(crate) fn wake_at(&self) -> Option<Now> {
-        let of_log = earlier(self.outbox.wake_at(), self.relays.wake_at());
+        let of_log = earlier(earlier(self.outbox.wake_at(), self.outbox.holds.check_at), self.relays.wake_at());
         let of_wills = earlier(self.held_wills.wake_at(), self.will_checks.wake_at());
         earlier(of_log, earlier(of_wills, self.owner_checks.wake_at()))
+    }
+
+    /// Sets the observers whose sinks a full queue must not starve.
+    pub(crate) fn set_sinks(&mut self, selection: &crate::Selection) {
+        self.outbox.holds.sinks = selection.clone();
     }
 
     /// The gauges of the session log. All others are 0.

@@ -1,4 +1,4 @@
-//! Continues with a message after its review by an external process (`review.rs`), or after its wait for routes.
+//! Continues with a message after its review by an external process (`review.rs`), or after its wait for routes or room.
 
 use model::{ConnId, DropReason};
 use mqtt::topic::valid_new_name;
@@ -89,18 +89,19 @@ impl Shard {
         }
     }
 
-    fn resume_publish(
+    pub(crate) fn resume_publish(
         &mut self,
-        packet: PostponedPacket,
+        mut packet: PostponedPacket,
         original: Message,
         revision: ReviewResult,
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let (PostponedPacket { conn, slot, ack, is_dup, .. }, qos) = (packet, packet.ack.qos());
+        let (PostponedPacket { conn, slot, is_dup, was_held, .. }, qos) = (packet, packet.ack.qos());
         let client = &mut self.clients[slot];
         let State::Connected { session, .. } = &mut client.state else { return };
-        session.resume_publish(ack, now);
+        let ack = session.resume_publish(packet.ack, now);
+        packet.ack = ack;
         if session.has_pending_acks() {
             fx.hold_back_input(conn, AllowedPackets::Messages);
         }
@@ -112,6 +113,7 @@ impl Shard {
             Ok(message) if self.settings.is_delayed(message.topic) => {
                 self.accept_delayed_publish(slot, conn, ack, &message, now, fx)
             }
+            Ok(message) if qos > QoS::AtMostOnce && !was_held && self.hold_publish(slot, ack, &message, now, fx) => {}
             Ok(message)
                 if qos == QoS::ExactlyOnce
                     && self.refuse_before_dispatch((slot, conn), ack, &message, &mut Targets::default(), fx) => {}

@@ -60,6 +60,7 @@ impl Shard {
 
     /// Sets which events the shard reports to observers from now on.
     pub fn select_events(&mut self, selection: Selection) {
+        self.sessions.set_sinks(&selection);
         self.subscriptions.set_selection(selection);
     }
 

@@ -92,12 +92,14 @@ impl Shard {
             let is_held = match ack.qos() {
                 QoS::AtMostOnce => false,
                 QoS::AtLeastOnce => {
-                    self.sessions.may_delay_broadcasts()
-                        && self.postpone_until_routed(slot, ack, message, targets, now, fx)
+                    self.sessions.may_postpone()
+                        && (self.postpone_until_routed(slot, ack, message, targets, now, fx)
+                            || self.hold_publish(slot, ack, message, now, fx))
                 }
                 QoS::ExactlyOnce if !self.sessions.may_hold_qos2(slot, &self.clients) => false,
                 QoS::ExactlyOnce => {
                     self.postpone_until_routed(slot, ack, message, targets, now, fx)
+                        || self.hold_publish(slot, ack, message, now, fx)
                         || self.refuse_before_dispatch((slot, conn), ack, message, targets, fx)
                 }
             };

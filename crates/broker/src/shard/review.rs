@@ -30,7 +30,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> bool {
         let client = &self.clients[slot];
-        let packet = PostponedPacket { conn, slot, serial: client.serial, ack, is_dup: self.source.is_dup };
+        let packet =
+            PostponedPacket { conn, slot, serial: client.serial, ack, is_dup: self.source.is_dup, was_held: false };
         let is_postponed = self.submit_for_review(Profile(client), Some(packet), None, message, fx);
         if is_postponed && let State::Connected { session, .. } = &mut self.clients[slot].state {
             // The session may be stored or handed off during the external check. A resent PUBLISH must then count as new.
@@ -59,7 +60,14 @@ impl Shard {
         let client = &mut self.clients[slot];
         let State::Connected { conn, session } = &mut client.state else { return false };
         session.forget_publish(ack);
-        let packet = PostponedPacket { conn: *conn, slot, serial: client.serial, ack, is_dup: self.source.is_dup };
+        let packet = PostponedPacket {
+            conn: *conn,
+            slot,
+            serial: client.serial,
+            ack,
+            is_dup: self.source.is_dup,
+            was_held: false,
+        };
         let (message, awaited) = (message.to_message(), awaited.unwrap_or(SessionGroups::NONE));
         let publish = UnroutedPublish {
             packet,

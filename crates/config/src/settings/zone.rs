@@ -76,9 +76,10 @@ settings! {
         max_mqueue_bytes: Option<u64> = nonzero(bytes), ["zone.$name.max_mqueue_bytes": ByteSize = "1GB" @ UnlessReplicated];
         /// Maximum number of QoS 0 messages in the queue of a session with `quorum`; 0 is no limit. The oldest are dropped.
         max_mqueue_qos0_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_qos0_len": Integer = "10000" @ UnlessReplicated];
-        /// Reaction of a full queue: drop its oldest message, or refuse publishers. Only sessions with `quorum` can refuse.
-        mqueue_overflow: OverflowPolicy = choice_converter([OverflowPolicy::DropOldest, OverflowPolicy::Refuse]),
-            ["zone.$name.mqueue_overflow": OneOf["drop_oldest", "refuse"] = "drop_oldest" @ UnlessReplicated];
+        /// Reaction of a full queue. `auto` holds its publishers back unless that would starve others, and drops with a `max_mqueue_len`.
+        /// The other values always drop the oldest message, or never. Only sessions with `quorum` can hold publishers back.
+        mqueue_overflow: OverflowPolicy = choice_converter([OverflowPolicy::Auto, OverflowPolicy::DropOldest, OverflowPolicy::Refuse]),
+            ["zone.$name.mqueue_overflow": OneOf["auto", "drop_oldest", "refuse"] = "auto" @ UnlessReplicated];
         /// Priorities of topics in that queue, such as `topic/1=10,topic/2=8`. A message with a higher priority is delivered
         /// first.
         mqueue_priorities: Vec<(String, u8)> = read_with_parser(parse_topic_priorities), ["zone.$name.mqueue_priorities": Text = "none" @ UnlessReplicated];
@@ -367,6 +368,8 @@ pub enum SessionDurability {
 /// Behaviour of a full message queue when another message arrives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OverflowPolicy {
+    /// The publisher is held back, unless that would starve others (ADR 0167). With a limit by count it is `DropOldest`.
+    Auto,
     /// The oldest message is dropped.
     DropOldest,
     /// The publisher is refused.

@@ -49,7 +49,7 @@ impl<M: Machine, T> Group<M, T> {
         };
         let has_replica = |node| !self.setup.is_placed || engine.log().replicas.has_node(node);
         let by_all = self.peers.applied_by_all(engine.group, has_replica).min(engine.lowest_match_index());
-        engine.trim_archive(by_all, 0);
+        engine.trim_archive(by_all.max(engine.log().archive.withheld), 0);
         if self.leadership.as_ref().is_none_or(|leadership| leadership.snapshots.is_empty()) {
             engine.trim_archive(self.peers.applied_by_running(engine.group), for_absent);
         }

@@ -33,6 +33,8 @@ pub(super) struct Checkpoints<I> {
     live_bytes: u64,
     /// The exact value of `live_bytes`, if this process has written the last checkpoint.
     pub measured_bytes: Option<u64>,
+    /// The stop of the node waits for a checkpoint that begins at this address or later.
+    pub awaited: Option<u64>,
     work: WorkSinceCheckpoint,
     /// The index of the last applied entry, and the time at which it was applied.
     quiet: (u64, u64),
@@ -66,6 +68,7 @@ impl<I> Checkpoints<I> {
             collected: 0,
             live_bytes,
             measured_bytes: None,
+            awaited: None,
             work,
             quiet,
         }
@@ -75,9 +78,18 @@ impl<I> Checkpoints<I> {
         (self.writing, self.step, self.required_since) = (None, None, Some(now.at));
     }
 
+    /// Makes a stop wait for a new checkpoint if the entries after the last checkpoint use new state machine behaviour,
+    /// because an earlier release would replay them differently.
+    pub fn prepare_stop(&mut self, end: u64) {
+        if self.work.needs_new_version || self.writing.as_ref().is_some_and(|writing| writing.work.needs_new_version) {
+            self.awaited = Some(end);
+        }
+    }
+
     /// Drops a checkpoint that the replica can do without.
     pub fn abandon_optional(&mut self) {
         self.writing.take_if(|_| self.required_since.is_none());
+        self.awaited = None;
     }
 
     pub fn is_idle(&self) -> bool {
@@ -113,6 +125,7 @@ impl<M: Machine, T> Group<M, T> {
             Some(CheckpointInProgress { address, kept, live_bytes: Some(bytes), .. }) if is_done => {
                 (all.address, all.collected, all.live_bytes, all.required_since) = (address, kept, bytes, None);
                 all.measured_bytes = Some(bytes);
+                all.awaited.take_if(|awaited| *awaited <= address);
                 self.tick_at = 0;
             }
             Some(failed) => (all.retry_at, all.work) = (now.at + CHECKPOINT_RETRY_MS, all.work + failed.work),
@@ -199,7 +212,7 @@ impl<M: Machine, T> Group<M, T> {
         } else {
             freed.max(released) > interval.max(all.live_bytes / 4)
         };
-        (is_due || all.is_wanted || grown + all.work.effort > interval)
+        (is_due || all.is_wanted || all.awaited.is_some() || grown + all.work.effort > interval)
             && self.checkpoint_fits()
             && self.incoming.is_none()
             && !self.has_ended()

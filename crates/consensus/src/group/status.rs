@@ -42,6 +42,13 @@ impl<M: Machine, T> Group<M, T> {
         if self.peers.record_status(from, status, now.at) && self.peers.member_state(from) == MemberState::Running {
             self.told = None;
         }
+        let is_downgraded =
+            self.heard.progress_of(from).is_some_and(|heard| heard.machine_version > status.machine_version);
+        if let Some(engine) = self.engine.as_mut().filter(|_| is_downgraded) {
+            // Drop the archived entries, so that the node gets a snapshot instead of entries whose state machine version it
+            // does not know.
+            engine.trim_archive(u64::MAX, 0);
+        }
         self.heard.record_status(&status);
         if self.is_over() {
             return;

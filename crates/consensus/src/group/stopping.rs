@@ -14,6 +14,9 @@ impl<M: Machine, T> Group<M, T> {
     /// Sets whether this node is about to stop or to leave. Other nodes then take over its tasks, see
     /// [`Group::is_ready_to_stop`].
     pub fn set_stopping(&mut self, is_stopping: bool) {
+        if is_stopping && !self.is_stopping {
+            self.checkpoints.prepare_stop(self.journal.end);
+        }
         self.is_stopping = is_stopping;
     }
 
@@ -27,6 +30,13 @@ impl<M: Machine, T> Group<M, T> {
         let Some(engine) = self.engine.as_ref().filter(|_| !self.has_ended()) else {
             return !self.is_guest() || self.proposals.waiting.is_empty() || self.leader(now).is_none();
         };
+        if self.checkpoints.awaited.is_some()
+            && self.checkpoint_fits()
+            && self.incoming.is_none()
+            && !self.is_disk_stuck(now)
+        {
+            return false;
+        }
         // The frames of a restarted node may arrive before the cluster reports it as running.
         let may_be_back = |node| {
             self.peers.member_state(node) != MemberState::Running

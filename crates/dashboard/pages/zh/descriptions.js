@@ -212,8 +212,8 @@ export const descriptions = {
   "Maximum size of the messages in that queue; 0 is no limit.": "该队列中消息的总大小上限；0 表示不限。",
   "Maximum number of QoS 0 messages in the queue of a session with `quorum`; 0 is no limit. The oldest are dropped.":
     "`quorum` 会话的队列中 QoS 0 消息的最大数量；0 表示不限。超出时丢弃最旧的消息。",
-  "Reaction of a full queue: drop its oldest message, or refuse publishers. Only sessions with `quorum` can refuse.":
-    "队列已满时的处理方式：丢弃最旧的消息，或拒绝发布者。只有 `quorum` 会话可以拒绝。",
+  "Reaction of a full queue. `auto` holds its publishers back unless that would starve others, and drops with a `max_mqueue_len`. The other values always drop the oldest message, or never. Only sessions with `quorum` can hold publishers back.":
+    "队列满时的处理方式。`auto` 会暂停其发布者，除非这会使其他接收方收不到消息；设置了 `max_mqueue_len` 时则丢弃。另外两个值分别为总是丢弃最旧的消息和从不丢弃。只有 `quorum` 会话能暂停发布者。",
   "Priorities of topics in that queue, such as `topic/1=10,topic/2=8`. A message with a higher priority is delivered first.":
     "队列中主题的优先级，如 `topic/1=10,topic/2=8`。优先级高的先投递。",
   "Position of topics without a priority: before or after all others.": "未设优先级的主题排在最前还是最后。",

@@ -410,11 +410,13 @@ export const reports = {
     "{+why}。设置 mqtt.session_alone_after 后，两个节点中的一个可自行继续运行",
   "its disk has no room for a copy of {size}. Make room there, or end the sessions with the longest queues. Do not delete data/replica: it may have messages that no other node has":
     "磁盘容纳不下 {size} 的副本。请释放空间，或结束队列最长的会话。请勿删除 data/replica：其中可能有其他节点没有的消息",
-  "Queues that are full or nearly full: {n} ({queues}). A full queue {+next}. Let the clients take their messages, or end their sessions. The limits are max_mqueue_bytes and max_mqueue_len, or the options of a stream or declared queue":
-    "{n} 个队列已满或即将写满（{queues}）。队列满后会{+next}。请让客户端取走消息，或结束其会话。上限由 max_mqueue_bytes 和 max_mqueue_len，或消息流、声明的队列的选项决定",
+  "Queues that are full or nearly full: {n} ({queues}). A full queue {+next}. The limits are max_mqueue_bytes and max_mqueue_len, or the options of a stream or declared queue. Let the clients take their messages, or free the publishers by ending a session with its queue: {command}":
+    "{n} 个队列已满或即将写满（{queues}）。队列满后会{+next}。上限由 max_mqueue_bytes 和 max_mqueue_len，或消息流、声明的队列的选项决定。请让客户端取走消息，或结束会话及其队列以放行发布者：{command}",
+  "Queues that have dropped acknowledged messages: {n} ({queues}). This alarm stays until their consumers have taken the next message, which has the user property queue-gap, or their sessions have ended":
+    "{n} 个队列丢弃了已确认的消息（{queues}）。消费者取走带有用户属性 queue-gap 的下一条消息或其会话结束后，此告警才会解除",
   "drops its oldest messages": "丢弃最旧的消息",
-  "refuses its publishers": "拒绝发布者",
-  "drops its oldest messages or refuses its publishers (mqueue_overflow)": "丢弃最旧的消息或拒绝发布者（mqueue_overflow）",
+  "holds its publishers back": "暂停其发布者",
+  "drops its oldest messages or holds its publishers back (mqueue_overflow)": "丢弃最旧的消息或暂停其发布者（mqueue_overflow）",
   "Keep the data of {nodes}, and start these nodes again. They have stopped before their hand-over was complete, and may have the only copy of persistent sessions. Then raise node.stop_timeout, or remove them with `emqx_ctl cluster leave`":
     "请保留 {nodes} 的数据，并重新启动这些节点。它们在移交完成前已停止，可能持有持久会话的唯一副本。之后请调大 node.stop_timeout，或用 `emqx_ctl cluster leave` 移除它们",
   "a scale-down may have to copy {size} to one node, which takes about {needed} s, but node.stop_timeout is {limit} s":

@@ -85,12 +85,15 @@ impl RuleSet {
         rules.sort_by_key(|rule| rule.definition.created_at);
         // Only operators choose these filters, so the hash seed need not be secret.
         let (mut by_topic, mut by_event) = (Table::new(0), EventType::ALL.map(|_| Vec::new()));
-        let mut all_topics = Vec::new();
+        let (mut all_topics, mut for_sinks) = (Vec::new(), Vec::new());
         for (at, rule) in rules.iter().enumerate() {
             let topics = rule.statement.as_ref().map_or(&[][..], |statement| statement.topics());
             message_filters(topics).for_each(|filter| _ = by_topic.insert(&**filter, RuleIndex(at)));
             events_matching_topics(topics).for_each(|event| by_event[event as usize].push(at));
             all_topics.extend_from_slice(topics);
+            if rule.actions.iter().any(|action| action.is_enabled && action.queue.is_some()) {
+                for_sinks.extend(message_filters(topics).cloned());
+            }
         }
         let published_events = EventType::ALL.map(|event| {
             let is_its = |(name, _): &&(String, u8)| event.topic().strip_prefix("$events/") == Some(name);
@@ -100,6 +103,7 @@ impl RuleSet {
         let has_schemas = rules.iter().any(|rule| rule.definition.rawsql.contains("schema_"));
         let has_connection_memory = rules.iter().any(|rule| rule.definition.rawsql.contains("proc_dict_"));
         let selector = selector_for_topics(&all_topics)
+            .and_sink(SelectorScope::Topics(for_sinks))
             .and(needs_publishers.then_some(EventKind::Published).as_slice(), SelectorScope::All)
             .and(has_connection_memory.then_some(EventKind::Disconnected).as_slice(), SelectorScope::All);
         let ignores_sys = settings.rule_engine.ignore_sys_message;

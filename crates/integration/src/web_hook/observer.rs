@@ -66,7 +66,9 @@ impl Observer for WebHookObserver {
                     return selector.and(&[kind], SelectorScope::All);
                 }
                 let filters: Option<Vec<String>> = filters.iter().cloned().collect();
-                selector.and(&[kind, EventKind::Published], filters.map_or(SelectorScope::All, SelectorScope::Topics))
+                let scope = filters.map_or(SelectorScope::All, SelectorScope::Topics);
+                let selector = if kind == EventKind::Published { selector.and_sink(scope.clone()) } else { selector };
+                selector.and(&[kind, EventKind::Published], scope)
             },
         )
     }

@@ -173,6 +173,13 @@ const _: () = {
     assert!(INHERIT_MS < INHERIT_ANYWHERE_MS, "the leader takes over first");
 };
 
+// Full queues (ADR 0167).
+
+/// Time after which a queue stops holding its publishers back, if its consumer has acknowledged nothing meanwhile.
+pub const GIVE_WAY_MS: u64 = 3_600_000;
+/// Time for which a consumer counts as acknowledging after its last acknowledgement, and a filter as held after its last hold.
+pub const ACTIVE_MS: u64 = 5_000;
+
 // Background work. The pauses limit its share of the CPU and the disk.
 
 /// Pause between two steps of a sweep through all queues.

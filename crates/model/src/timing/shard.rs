@@ -13,6 +13,11 @@ pub const PAST_MS: u64 = 10_000;
 pub const SILENT_SECS: u64 = 60;
 /// Time for which the input of a connection has stood still before a PINGREQ overtakes it. It is half of the shortest keep-alive.
 pub const PING_WAIT_MS: u64 = 500;
+/// Time after a queue has become full in which MQTT 5.0 publishers wait instead of being refused. The replicas need some steps of
+/// their sweeps to find the other consumers.
+pub const HOLD_MS: u64 = 10 * replica::SWEEP_STEP_MS;
+/// Interval between two checks whether held messages may go on.
+pub const HOLD_CHECK_MS: u64 = 50;
 /// Interval between two searches for members of a shared group whose messages wait.
 pub const MEMBER_SEARCH_MS: u64 = 50;
 /// The longest delay of a message, whose milliseconds fit into 32 bits. A greater number is a time since 1970, at most that far

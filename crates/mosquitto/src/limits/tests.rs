@@ -59,4 +59,6 @@ fn a_queue_is_never_smaller_than_that_of_mosquitto() {
         );
         assert_settings(&convert_conf(text), &expected);
     }
+    assert_settings(&convert_conf(""), "zone.port1883.mqueue_overflow = -");
+    assert_settings(&convert_conf("max_queued_messages 5"), "zone.port1883.mqueue_overflow = drop_oldest");
 }

@@ -45,7 +45,8 @@ impl AckTicket {
         (self.qos == QoS::ExactlyOnce).then_some(self.packet_id)
     }
 
-    pub(super) fn packet_id(&self) -> u16 {
+    /// Returns the packet identifier, which has no meaning with QoS 0.
+    pub fn packet_id(&self) -> u16 {
         self.packet_id
     }
 }

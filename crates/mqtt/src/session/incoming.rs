@@ -285,12 +285,13 @@ impl<'p> PublishProperties<'p> {
 }
 
 impl super::Session {
-    /// Undoes [`Self::forget_publish`] for the latest PUBLISH, as if it had arrived now.
-    pub fn resume_publish(&mut self, ticket: AckTicket, now: Now) {
+    /// Undoes [`Self::forget_publish`], as if the PUBLISH had arrived now. Returns its new ticket.
+    pub fn resume_publish(&mut self, ticket: AckTicket, now: Now) -> AckTicket {
         self.restart_keep_alive(now);
         if let Some(packet_id) = ticket.qos2_packet_id() {
             self.incoming.start_awaiting_pubrel(packet_id, now);
         }
+        self.acks.issue_ticket(ticket.qos(), ticket.packet_id())
     }
 
     /// Returns whether a QoS 2 message of the client waits for its PUBREL.

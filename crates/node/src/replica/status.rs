@@ -27,6 +27,7 @@ const DIVERGED: &str = "sessions_diverged";
 const DAMAGED: &str = "sessions_damaged";
 const RECOVERED: &str = "sessions_recovered";
 const QUEUE_HIGH: &str = "sessions_queue_high";
+const QUEUE_GAP: &str = "sessions_queue_gap";
 const ALONE: &str = "sessions_alone";
 /// Maximum number of queues that an alarm message names. `NAME_BYTES_MAX` limits the length of each name.
 const NAMED_MAX: usize = 3;
@@ -242,6 +243,7 @@ impl ReplicaHost {
             shortage,
             (DISK_SLOW, reports().find_map(|report| report.slow_disk).map(disk_slow_message)),
             (QUEUE_HIGH, queue_high_message((status.queues_high as usize, crowded))),
+            (QUEUE_GAP, queue_gap_message(all)),
             (ALONE, missed_peer.map(|peer| running_alone_message(&view.node_name(peer)))),
             (NOT_REPLICATED, self.not_replicated_message(status)),
         ];
@@ -374,19 +376,41 @@ fn queue_high_message((count, mut queues): (usize, Vec<QueueMetrics>)) -> Option
     let next = match (queues.iter().any(|queue| !queue.refuses), queues.iter().any(|queue| queue.refuses)) {
         (false, false) => return None,
         (true, false) => "drops its oldest messages",
-        (false, true) => "refuses its publishers",
-        (true, true) => "drops its oldest messages or refuses its publishers (mqueue_overflow)",
+        (false, true) => "holds its publishers back",
+        (true, true) => "drops its oldest messages or holds its publishers back (mqueue_overflow)",
     };
     queues.sort_by_key(|queue| std::cmp::Reverse(queue.bytes));
     let named = queues.iter().take(NAMED_MAX).map(|QueueMetrics { name, bytes, bytes_max, .. }| {
         let limit = if *bytes_max > 0 { format!("/{}", size(*bytes_max)) } else { String::new() };
         format!("{:?} {}{limit}", &name[..name.floor_char_boundary(NAME_BYTES_MAX)], size(*bytes))
     });
+    // Name only a client id that is safe to paste into a shell. The names of shared groups and streams never are.
+    let is_plain = |name: &&str| {
+        name.len() <= NAME_BYTES_MAX
+            && name.starts_with(char::is_alphanumeric)
+            && name.chars().all(|it| it.is_alphanumeric() || "-_.:".contains(it))
+    };
+    let id = queues.first().map(|queue| &*queue.name).filter(is_plain).unwrap_or("CLIENTID");
     Some(format!(
-        "Queues that are full or nearly full: {count} ({}). A full queue {next}. Let the clients take their messages, or end their \
-         sessions. The limits are max_mqueue_bytes and max_mqueue_len, or the options of a stream or declared queue",
+        "Queues that are full or nearly full: {count} ({}). A full queue {next}. The limits are max_mqueue_bytes and max_mqueue_len, \
+         or the options of a stream or declared queue. Let the clients take their messages, or free the publishers by ending a session \
+         with its queue: flockmq clients kick {id}",
         named.collect::<Vec<_>>().join(", ")
     ))
+}
+
+fn queue_gap_message(all: &[(SessionGroup, ReplicaMetrics)]) -> Option<String> {
+    let gaps = || all.iter().map(|(_, metrics)| &metrics.survey.gaps);
+    let named = gaps().flat_map(|(_, names)| names).take(NAMED_MAX);
+    let named = Vec::from_iter(named.map(|name| format!("{:?}", &name[..name.floor_char_boundary(NAME_BYTES_MAX)])));
+    let count: usize = gaps().map(|(count, _)| count).sum();
+    (count > 0).then(|| {
+        format!(
+            "Queues that have dropped acknowledged messages: {count} ({}). This alarm stays until their consumers have taken the next \
+             message, which has the user property queue-gap, or their sessions have ended",
+            named.join(", ")
+        )
+    })
 }
 
 fn data_needed_message(view: &ClusterView, all: &[(SessionGroup, ReplicaMetrics)]) -> Option<String> {

@@ -167,7 +167,7 @@ impl Sessions {
         let (queue, key) = (self.table[slot].queue(), declaration.subscription());
         let key = if declaration.kind() == Kind::Queue { key.as_str() } else { "" };
         let (waiting, workers) = (self.work_queues.get(key), || self.workers(key, 0));
-        let is_full = |owner| self.crowded.get(&owner) == Some(&true);
+        let is_full = |owner| self.crowded.get(&owner).is_some_and(Option::is_some);
         Status {
             declaration: declaration.clone(),
             extent: *extent,

@@ -12,7 +12,7 @@ use consensus::{Blob, codec};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use crate::queues::item::{JournalMessage, QueueItem};
+use crate::queues::item::{AFTER_GAP, JournalMessage, QueueItem};
 
 const BLOCK_BYTES: usize = 4 << 10;
 const ITEM_BYTES_MAX: usize = 80;
@@ -137,10 +137,12 @@ pub(crate) struct Backlog {
     /// Number of items with QoS 0. `grouped` is the number of items from shared groups.
     pub qos0: u32,
     pub grouped: u32,
+    /// Number of items with [`AFTER_GAP`].
+    pub gaps: u32,
 }
 
 impl Backlog {
-    pub const EMPTY: Backlog = Backlog { blocks: VecDeque::new(), len: 0, bytes: 0, qos0: 0, grouped: 0 };
+    pub const EMPTY: Backlog = Backlog { blocks: VecDeque::new(), len: 0, bytes: 0, qos0: 0, grouped: 0, gaps: 0 };
 
     pub fn push(&mut self, item: &QueueItem) {
         debug_assert!(self.blocks.is_empty() == (self.len == 0), "no block is empty");
@@ -207,6 +209,14 @@ impl Backlog {
         earlier.blocks.into_iter().rev().for_each(|block| self.blocks.push_front(block));
         (self.len, self.bytes) = (self.len + earlier.len, self.bytes + earlier.bytes);
         (self.qos0, self.grouped) = (self.qos0 + earlier.qos0, self.grouped + earlier.grouped);
+        self.gaps += earlier.gaps;
+    }
+
+    /// Marks the first item as the one after dropped messages.
+    pub fn mark_gap(&mut self) {
+        if let Some(first) = self.pop() {
+            self.prepend(std::iter::once(QueueItem { affinity: AFTER_GAP, ..first }).collect());
+        }
     }
 
     /// Iterates over the items, without the first `skipped` items.
@@ -285,7 +295,11 @@ impl Backlog {
                 continue;
             }
             for mut item in block.iter() {
-                if stays(&mut item) { append(&mut self.blocks, &item) } else { self.adjust_totals(&item, -1) }
+                self.adjust_totals(&item, -1);
+                if stays(&mut item) {
+                    self.adjust_totals(&item, 1);
+                    append(&mut self.blocks, &item);
+                }
             }
         }
     }
@@ -295,6 +309,7 @@ impl Backlog {
         self.bytes = self.bytes.wrapping_add_signed(i64::from(sign) * item.bytes() as i64);
         self.qos0 = self.qos0.wrapping_add_signed(sign * i32::from(item.qos() == 0));
         self.grouped = self.grouped.wrapping_add_signed(sign * i32::from(item.group != 0));
+        self.gaps = self.gaps.wrapping_add_signed(sign * i32::from(item.affinity == AFTER_GAP));
         debug_assert!(u64::from(self.qos0.max(self.grouped)) <= self.len, "the totals count the same items");
     }
 }

@@ -6,7 +6,7 @@ use std::num::NonZeroU64;
 use consensus::Blob;
 use model::Options;
 use mqtt::message::EncodedMessage;
-use mqtt::{Message, MessageRef};
+use mqtt::{Message, MessageRef, Properties, Property};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,6 +25,10 @@ pub struct QueueItem {
 /// will of a connection on the unreachable node, which may be alive. `WILL` is any other will.
 pub(crate) const PRESUMED_WILL: u32 = 1;
 pub const WILL: u32 = 2;
+/// The `affinity` of the first message after dropped ones. It lies below those of suspect jobs and of passed messages.
+pub(crate) const AFTER_GAP: u32 = 0xff7f_ffff;
+/// The user property with which a consumer gets that message.
+const GAP_PROPERTY: &str = "queue-gap";
 
 /// Identifies a record of a sink buffer by position and checksum. The position alone is not enough, because a merge of Raft
 /// histories may give it to another record.
@@ -126,6 +130,20 @@ impl Delivery {
     pub fn missing_blob(&self) -> Option<Blob> {
         self.item.stored.filter(|_| self.message.is_none()).map(|stored| stored.blob)
     }
+
+    /// Adds the user property that tells the consumer of a drop, if this is the message after it.
+    #[inline]
+    pub fn with_gap_told(self) -> Delivery {
+        if self.item.affinity == AFTER_GAP { Delivery { message: self.message.map(after_gap), ..self } } else { self }
+    }
+}
+
+#[cold]
+fn after_gap(message: Message) -> Message {
+    let view = message.view();
+    let mut list = view.properties.raw().to_vec();
+    Property::User((GAP_PROPERTY, "true")).write(&mut list);
+    MessageRef { properties: Properties::from_trusted_bytes(&list), ..view }.to_message()
 }
 
 impl From<QueueItem> for Delivery {

@@ -4,9 +4,9 @@
 use std::collections::VecDeque;
 
 use crate::queues::backlog::Backlog;
-use crate::queues::item::{BufferRecordId, QueueItem};
+use crate::queues::item::{AFTER_GAP, BufferRecordId, QueueItem};
 use crate::queues::pace::DeliveryRate;
-use crate::request::BacklogSize;
+use crate::request::{AUTO, BacklogSize};
 
 pub(crate) const PACKET_IDS: u64 = 65_535;
 /// Maximum distance in positions between the oldest and the newest message of a window, so that no two share a packet
@@ -42,6 +42,16 @@ pub(crate) struct QueueLimits {
 }
 
 impl QueueLimits {
+    /// True if the queue has `auto`, and has not given way.
+    pub fn holds(&self) -> bool {
+        self.refuses && self.count == u64::from(AUTO)
+    }
+
+    /// The limit by count; 0 means no limit.
+    pub fn count_max(&self) -> u64 {
+        if self.count == u64::from(AUTO) { 0 } else { self.count }
+    }
+
     pub fn are_reached(&self, count: u64, bytes: u64) -> bool {
         (1..=count).contains(&self.count) || (1..=bytes).contains(&self.bytes)
     }
@@ -282,6 +292,11 @@ impl QueueContents {
         self.window.range(self.count_before(position)..).copied().chain(self.backlog.iter_from_position(position))
     }
 
+    /// True if the consumer has yet to acknowledge a message that tells it of a drop.
+    pub fn has_gap(&self) -> bool {
+        self.backlog.gaps > 0 || self.window.iter().any(|item| item.affinity == AFTER_GAP)
+    }
+
     /// The number of messages from shared groups.
     pub fn shared_group_count(&self) -> u64 {
         debug_assert!(self.window_grouped as usize <= self.window.len(), "only items of the window are counted");
@@ -366,6 +381,28 @@ impl QueueContents {
         let (before, most) = (self.backlog.len, self.limits.qos0.max(earlier));
         if self.limits.qos0 > 0 && self.backlog.qos0 > most {
             self.backlog.drop_qos0(most, self.limits.qos0 / 8, dropped);
+        }
+        before - self.backlog.len
+    }
+
+    /// Drops the oldest QoS 0 messages that fill a queue which [holds](QueueLimits::holds). Returns their number.
+    #[inline]
+    pub fn shed_qos0(&mut self, mut dropped: impl FnMut(QueueItem)) -> u64 {
+        let before = self.backlog.len;
+        while self.backlog.qos0 > 0 && self.limits.holds() && self.limits.are_reached(0, self.bytes()) {
+            self.backlog.drop_qos0(self.backlog.qos0 - 1, self.backlog.qos0 / 8, &mut dropped);
+        }
+        before - self.backlog.len
+    }
+
+    /// Drops the oldest messages for a new one with `bytes`, as long as `kept_bytes` remain. Returns their number.
+    pub fn displace(&mut self, bytes: u64, kept_bytes: u64, mut dropped: impl FnMut(QueueItem)) -> u64 {
+        let (before, goal) = (self.backlog.len, self.bytes().saturating_sub(bytes));
+        while self.backlog.len > 1
+            && self.bytes() > goal
+            && self.backlog.front().is_some_and(|first| self.bytes() - first.bytes() >= kept_bytes)
+        {
+            self.backlog.pop().into_iter().for_each(&mut dropped);
         }
         before - self.backlog.len
     }

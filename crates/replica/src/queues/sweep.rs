@@ -65,6 +65,8 @@ pub struct TopQueues {
     pub largest: Vec<QueueMetrics>,
     /// The queue with the oldest message.
     pub oldest: Option<QueueMetrics>,
+    /// The number of queues whose consumers have yet to learn of a drop, and some of their names.
+    pub gaps: (usize, Vec<String>),
 }
 
 impl TopQueues {
@@ -72,6 +74,10 @@ impl TopQueues {
         let Some(created) = oldest_message_time(queue) else { return };
         if kept.is_none() && self.oldest.as_ref().is_none_or(|other| created < other.oldest) {
             self.oldest = Some(QueueMetrics::new(name, queue));
+        }
+        if !name.starts_with('\0') && queue.has_gap() {
+            self.gaps.0 += 1;
+            self.gaps.1.extend((self.gaps.0 <= LISTED_MAX).then(|| name.into()));
         }
         let rank = self.largest.partition_point(|other| other.bytes >= queue.bytes());
         if rank < LISTED_MAX {

@@ -193,6 +193,7 @@ impl Replicas {
     fn turn_undivided(&mut self, now: Now) -> ReplicasOutput {
         self.growth.update(&self.participants, self.capacity);
         self.take_censuses(now);
+        self.held_filters.update(&mut self.participants, now);
         self.participants[0].set_capacity(self.growth.apply_to(self.capacity));
         self.update_budget(now);
         let ReplicaOutput { mut effects, mut notices, routes, imported } = self.participants[0].turn(now);
@@ -210,6 +211,7 @@ impl Replicas {
         self.placement.update(self.participants.iter_mut().map(|participant| &mut participant.group), now);
         self.growth.update(&self.participants, self.capacity);
         self.take_censuses(now);
+        self.held_filters.update(&mut self.participants, now);
         self.update_budget(now);
         let memory_promised = self.budget.memory_promised();
         let (mut due, mut load) = (SessionGroups::NONE, None);

@@ -19,6 +19,10 @@ impl Sessions {
         self.counters.machine_version >= 5
     }
 
+    pub(crate) fn has_version_6(&self) -> bool {
+        self.counters.machine_version >= 6
+    }
+
     pub(super) fn spend_budget(&mut self, steps: u64) {
         self.budget = self.budget.saturating_sub(steps);
     }

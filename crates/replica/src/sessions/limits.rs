@@ -1,9 +1,7 @@
 //! New limits for a session. `replica/shortage/rezoning.rs` requests them for absent clients, and a shard for a client that goes to sleep.
 
-use consensus::codec;
-
 use super::Sessions;
-use crate::request::{ConnectionFacts, QueueRules};
+use crate::request::QueueRules;
 
 impl Sessions {
     /// Sets new limits and expiry for a session. A queue that is above a new limit is not shortened.
@@ -12,13 +10,8 @@ impl Sessions {
             return;
         };
         let limits = self.update_session(slot, |session| {
-            // Unpack the queue before its limits change, because its size was accounted under the old limits.
-            session.queue_mut();
-            let mut bytes = Vec::new();
-            if let Some(mut facts) = codec::take::<ConnectionFacts<'_>>(&mut &*session.facts) {
-                queue.write_into(&mut session.rules, &mut facts);
-                codec::put(&mut bytes, &facts);
-                (session.facts, session.rules.expiry) = (bytes.into(), expiry);
+            if session.set_queue_rules(queue) {
+                session.rules.expiry = expiry;
             }
             session.queue_limits()
         });

@@ -126,6 +126,9 @@ impl Sessions {
             }
         });
         self.finish_renumbering(slot, renumbering);
+        if !self.held_since.is_empty() || self.table[slot].has_given_way() {
+            self.restart_hold(slot);
+        }
     }
 
     /// Removes the QoS 0 messages before position `end`, which the connection has sent.

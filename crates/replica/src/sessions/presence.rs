@@ -28,10 +28,16 @@ impl Sessions {
             // Derive the attachment number from the Raft log index, so no other session gets it even if an entry is lost.
             self.counters.attachments = (self.counters.attachments + 1).max(self.at.index * ATTACHES_PER_ENTRY);
         }
+        // A consumer that only reconnects must not stop its publishers for another hour.
+        let has_given_way = self.table.find(attach.terms.id).is_some_and(|it| self.table[it].has_given_way());
         let answer = self.attach_and_answer(node, seen, attach);
+        let gives_way = has_given_way && matches!(&answer, AttachAnswer::Attached(attached) if attached.is_present);
         let slot = if let AttachAnswer::Attached(attached) = &answer { Some(attached.handle.slot) } else { None };
         self.notify_node(node, address.shard, Notice::Answer(address, answer));
         if let Some(slot) = slot {
+            if gives_way {
+                self.set_holding(slot, false);
+            }
             let limits = self.table[slot].queue_limits();
             self.change_queue(slot, |editor| editor.queue.limits = limits);
             self.refill_from_work_queues(slot);

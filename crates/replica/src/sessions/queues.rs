@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use consensus::Blob;
 use model::routing::routes::split_shared_filter;
+use model::routing::subscription::Target;
 use model::{DropReason, QueueStepKind};
 
 use super::Sessions;
@@ -18,6 +19,7 @@ use crate::queues::queue::{FlowControl, Queue, QueueLimits};
 use crate::queues::walk::QueueOwner;
 use crate::request::{BacklogSize, ConnAddress};
 use crate::session::Session;
+use crate::shortage::marks::Mark;
 
 /// A queue counts as crowded when it reaches this percentage of its byte limit.
 const CROWDED_PERCENT: u64 = 75;
@@ -77,6 +79,8 @@ pub(super) struct QueueFill {
     is_crowded: bool,
     /// True if the queue is full and its publishers are refused.
     pub is_full: bool,
+    /// See [`QueueLimits::holds`].
+    holds: bool,
 }
 
 impl QueueFill {
@@ -85,8 +89,25 @@ impl QueueFill {
         let in_flight = queue.window.len().min(limits.in_flight.into()) as u64;
         let is_full = limits.refuses && limits.are_reached(len - in_flight, bytes);
         let is_crowded = is_full || (limits.bytes > 0 && bytes * 100 / CROWDED_PERCENT >= limits.bytes);
-        QueueFill { len, bytes, is_crowded, is_full }
+        QueueFill { len, bytes, is_crowded, is_full, holds: is_full && limits.holds() }
     }
+}
+
+/// Cuts a backlog to its limits after it has got `count` messages with `bytes`, and returns the number of dropped messages. `before`
+/// is the fill before these messages, from machine version 6 on.
+#[inline]
+fn keep_limits(
+    queue: &mut Queue,
+    (count, bytes): (u64, u64),
+    before: Option<QueueFill>,
+    mut report: impl FnMut(QueueItem),
+) -> u64 {
+    let dropped = queue.free_capacity(count, bytes, &mut report);
+    if dropped > 0 && before.is_some() {
+        queue.backlog.mark_gap();
+    }
+    // A search for QoS 0 at each message would be too costly in a queue that stays full.
+    dropped + if count > 0 && before.is_some_and(|it| !it.is_full) { queue.shed_qos0(report) } else { 0 }
 }
 
 impl Sessions {
@@ -94,8 +115,8 @@ impl Sessions {
     /// to the limits.
     pub(super) fn change_queue<R>(&mut self, slot: u32, change: impl FnOnce(&mut QueueEditor<'_>) -> R) -> R {
         let mut reported = self.reports_drops().then(Vec::new);
-        let (is_current, limits_qos0, session) =
-            (self.supports_extensions(), self.has_version_3(), &mut self.table[slot]);
+        let (is_current, limits_qos0, has_version_6, session) =
+            (self.supports_extensions(), self.has_version_3(), self.has_version_6(), &mut self.table[slot]);
         let (is_attached, time) = (session.is_attached(), self.at.time);
         let flow_of = |queue: &Queue| match (is_attached, is_current) {
             (false, _) => FlowControl::Stopped,
@@ -138,7 +159,7 @@ impl Sessions {
             _ if is_current => {
                 let mut report = |item| reported.iter_mut().for_each(|all| all.push(item));
                 let of_qos0 = if limits_qos0 && count > 0 { queue.limit_qos0(earlier_qos0, &mut report) } else { 0 };
-                of_qos0 + queue.free_capacity(count, bytes, report)
+                of_qos0 + keep_limits(queue, (count, bytes), has_version_6.then_some(before), report)
             }
             0 => 0,
             max => (max..queue.backlog.len).filter_map(|_| queue.backlog.pop()).count() as u64,
@@ -167,8 +188,13 @@ impl Sessions {
         queue.limits = match self.declared.queue(&key) {
             Some((slot, _)) => self.declared.by_slot[&slot].limits(),
             None => self.filters.groups.get(&key).map_or(QueueLimits::default(), |members| {
-                let limits = self.table[members.nth(0).session()].queue_limits();
-                QueueLimits { count: limits.count * u64::from(members.count().members), ..limits }
+                let first = &self.table[members.nth(0).session()];
+                let (limits, has_given_way) =
+                    (first.queue_limits(), |it: Target| self.table[it.session()].has_given_way());
+                let count = limits.count.max(limits.count_max() * u64::from(members.count().members));
+                let is_served =
+                    self.has_version_6() && first.has_given_way() && !members.connected_from(0).all(has_given_way);
+                QueueLimits { count, refuses: limits.refuses || is_served, ..limits }
             }),
         };
         // Positions have no meaning in a work queue, and are not stored in snapshots.
@@ -183,11 +209,12 @@ impl Sessions {
         };
         let (result, (count, bytes)) = (change(&mut editor), editor.published);
         debug_assert!(queue.window.is_empty(), "no connection gets messages directly from a work queue");
-        let limits_qos0 = self.has_version_3() && count > 0;
+        let (limits_qos0, has_version_6) = (self.has_version_3() && count > 0, self.has_version_6());
         let mut report =
             |item| self.trace_items([item], (None, Some(&*key)), QueueStepKind::Dropped(DropReason::QueueFull));
         let of_qos0 = if limits_qos0 { queue.limit_qos0(earlier_qos0, &mut report) } else { 0 };
-        let (dropped, after) = (of_qos0 + queue.free_capacity(count, bytes, report), QueueFill::from_queue(&queue));
+        let dropped = of_qos0 + keep_limits(&mut queue, (count, bytes), has_version_6.then_some(before), report);
+        let after = QueueFill::from_queue(&queue);
         if queue.len() > 0 {
             self.work_queues.insert(Arc::clone(&key), queue);
         }
@@ -207,25 +234,52 @@ impl Sessions {
         if self.table.pages.get(slot).is_none_or(Session::is_buffer) {
             return;
         }
-        let (mut items, reported_max) = (Vec::new(), if self.reports_drops() { UNREAD_DROPS_MAX } else { 0 });
-        let report = |item| items.extend((items.len() < reported_max).then_some(item));
-        let dropped = self.change_queue(slot, |editor| {
+        self.cut_queue(&QueueOwner::Session(slot), DropReason::Shortened, |editor, report| {
             let dropped = editor.queue.shorten(most, report);
             editor.dedup_all_blocks();
             dropped
         });
-        self.table[slot].dropped = self.table[slot].dropped.saturating_add(dropped as u32);
-        self.count_drops(&QueueOwner::Session(slot), DropReason::Shortened, dropped);
-        self.report_drops(slot, items, DropReason::Shortened);
-        self.spend_budget(dropped / DROPS_PER_STEP);
     }
 
     pub(super) fn shorten_work_queue(&mut self, key: &str, most: BacklogSize) {
-        let (mut items, traced_max) = (Vec::new(), if self.trace.is_some() { UNREAD_DROPS_MAX } else { 0 });
-        let report = |item| items.extend((items.len() < traced_max).then_some(item));
-        let dropped = self.change_work_queue(key, |editor| editor.queue.shorten(most, report));
-        self.trace_items(items, (None, Some(key)), QueueStepKind::Dropped(DropReason::Shortened));
-        self.count_drops(&QueueOwner::Group(key.into()), DropReason::Shortened, dropped);
+        let owner = QueueOwner::Group(key.into());
+        self.cut_queue(&owner, DropReason::Shortened, |editor, report| editor.queue.shorten(most, report));
+    }
+
+    /// Lets `cut` drop messages of a backlog and return their number. Reports them, and marks the gap unless all had QoS 0.
+    pub(super) fn cut_queue(
+        &mut self,
+        owner: &QueueOwner,
+        reason: DropReason,
+        cut: impl FnOnce(&mut QueueEditor<'_>, &mut dyn FnMut(QueueItem)) -> u64,
+    ) {
+        let is_reported = if owner.slot().is_some() { self.reports_drops() } else { self.trace.is_some() };
+        let (mut items, marks_gap) = (Vec::new(), self.has_version_6());
+        let change = |editor: &mut QueueEditor<'_>| {
+            let mut has_gap = false;
+            let dropped = cut(editor, &mut |item| {
+                has_gap |= item.qos() > 0;
+                items.extend((is_reported && items.len() < UNREAD_DROPS_MAX).then_some(item));
+            });
+            if has_gap && marks_gap {
+                editor.queue.backlog.mark_gap();
+            }
+            dropped
+        };
+        let dropped = match owner {
+            QueueOwner::Session(slot) => {
+                let dropped = self.change_queue(*slot, change);
+                self.table[*slot].dropped = self.table[*slot].dropped.saturating_add(dropped as u32);
+                self.report_drops(*slot, items, reason);
+                dropped
+            }
+            QueueOwner::Group(key) => {
+                let dropped = self.change_work_queue(key, change);
+                self.trace_items(items, (None, Some(&**key)), QueueStepKind::Dropped(reason));
+                dropped
+            }
+        };
+        self.count_drops(owner, reason, dropped);
         self.spend_budget(dropped / DROPS_PER_STEP);
     }
 
@@ -263,7 +317,7 @@ impl Sessions {
             (self.queued + after.len - before.len, self.queued_bytes + after.bytes - before.bytes);
         self.used_queues = self.used_queues + u64::from(after.len > 0) - u64::from(before.len > 0);
         self.work.freed += before.bytes.saturating_sub(after.bytes);
-        if (before.is_crowded, before.is_full) != (after.is_crowded, after.is_full) {
+        if (before.is_crowded, before.is_full, before.holds) != (after.is_crowded, after.is_full, after.holds) {
             self.update_nearly_full_queues(owner, after);
         }
         self.count_drops(owner, DropReason::QueueFull, dropped);
@@ -273,6 +327,7 @@ impl Sessions {
     /// Counts dropped messages. Every node drops them, but only one node reports the drops.
     #[inline]
     pub(super) fn count_drops(&mut self, owner: &QueueOwner, reason: DropReason, dropped: u64) {
+        self.work.needs_new_version |= dropped > 0;
         if dropped > 0 && self.at.is_author {
             let name = match owner {
                 QueueOwner::Session(slot) => self.table[*slot].id.trim_start_matches('\0'),
@@ -284,11 +339,31 @@ impl Sessions {
     }
 
     #[cold]
-    fn update_nearly_full_queues(&mut self, owner: &QueueOwner, QueueFill { is_crowded, is_full, .. }: QueueFill) {
-        let was_full = self.crowded.remove(owner) == Some(true);
-        self.crowded.extend(is_crowded.then(|| (owner.clone(), is_full)));
-        let filters = match owner {
-            _ if was_full == is_full => Vec::new(),
+    fn update_nearly_full_queues(&mut self, owner: &QueueOwner, fill: QueueFill) {
+        let mark = if fill.holds && self.has_version_6() { Mark::Full } else { Mark::Refuses };
+        let (was, is) = (self.crowded.remove(owner), fill.is_full.then_some(mark));
+        self.crowded.extend(fill.is_crowded.then(|| (owner.clone(), is)));
+        if was.is_none() {
+            self.withdraw_as_taker(owner);
+        }
+        for (mark, change) in [(is, 1), (was.flatten(), -1)] {
+            let Some(mark) = mark else { continue };
+            self.filters_of(owner).iter().for_each(|filter| self.adjust_full_queue_count(&mark.on(filter), change));
+        }
+    }
+
+    /// Gives the filters of the full queues the marks of a new machine version.
+    pub(super) fn renew_marks(&mut self) {
+        for owner in Vec::from_iter(self.crowded.keys().cloned()) {
+            if let Some(fill) = self.queue_of(&owner).map(|(_, queue)| QueueFill::from_queue(&queue)) {
+                self.update_nearly_full_queues(&owner, fill);
+            }
+        }
+    }
+
+    /// The filters whose messages a queue gets, or the key of its shared group.
+    pub(crate) fn filters_of(&self, owner: &QueueOwner) -> Vec<Arc<str>> {
+        match owner {
             QueueOwner::Session(slot) if let Some(own) = self.declared.by_slot.get(slot) => {
                 vec![own.declaration.filter.as_str().into()]
             }
@@ -299,13 +374,11 @@ impl Sessions {
                 .filter(|filter| split_shared_filter(filter).is_none())
                 .collect(),
             QueueOwner::Group(key) => vec![key.clone()],
-        };
-        filters.iter().for_each(|filter| self.adjust_full_queue_count(filter, if is_full { 1 } else { -1 }));
+        }
     }
 
-    /// Updates the number of full queues that subscribe to a filter. The shards refuse messages for the filter while it is
-    /// above 0.
-    pub(super) fn adjust_full_queue_count(&mut self, filter: &str, change: i32) {
+    /// Updates the number of queues behind a filter with its [`Mark`]. The shards know the filter while it is above 0.
+    pub(crate) fn adjust_full_queue_count(&mut self, filter: &str, change: i32) {
         let filter: Arc<str> = split_shared_filter(filter).map_or(filter, |(_, filter)| filter).into();
         let before = self.refusing.remove(&filter).unwrap_or(0);
         let after = before.saturating_add_signed(change);

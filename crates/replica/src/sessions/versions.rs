@@ -11,6 +11,10 @@
 //! After a fork, it renumbers messages in flight only when the packet identifiers are used up (ADR 0143).
 //!
 //! Version 5, of release 0.6, adds streams and declared queues (ADR 0155). A leader writes no earlier one (ADR 0161).
+//!
+//! Version 6, of release 0.7, lets a queue with `auto` make room or give way, and marks the message after a drop (ADR 0167).
+//! Release 0.6 must be able to read its checkpoints, and replays its entries as version 5. So a rule of version 6 sets
+//! `work.needs_new_version` when it changes the outcome.
 
 use consensus::{JournaledBytes, NodeKey};
 
@@ -28,6 +32,7 @@ impl Sessions {
     #[cold]
     pub(super) fn change_machine_version(&mut self, version: u8) {
         self.counters.machine_version = version;
+        self.renew_marks();
         while let Some(&(.., slot)) = self.silent.first().filter(|_| !self.has_version_4()) {
             self.begin_expiry(slot);
         }
@@ -161,7 +166,13 @@ impl Sessions {
                 self.release_to_memory(from, id, attachment, received)
             }
             Extension::Barrier if self.has_version_3() => self.counters.subscribed_in = self.at.index,
+            Extension::Displace { topic, bytes, is_short } if self.has_version_6() => {
+                self.displace(topic, bytes, is_short)
+            }
+            Extension::GiveWay { name, is_group } if self.has_version_6() => self.give_way(name, is_group),
             Extension::Abandon(_)
+            | Extension::Displace { .. }
+            | Extension::GiveWay { .. }
             | Extension::Barrier
             | Extension::MissedQos0(_)
             | Extension::Limit { .. }

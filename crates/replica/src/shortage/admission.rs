@@ -139,7 +139,11 @@ impl DiskShare {
     }
 
     pub fn refuses_topic(&self, topic: &str, uncommitted: impl FnOnce() -> usize) -> bool {
-        self.backlogs.as_ref().is_some_and(|it| uncommitted() >= self.max && it.filters.sum_for_topic(topic) > 0)
+        self.backlogs.as_ref().is_some_and(|it| self.is_used_up(uncommitted()) && it.filters.sum_for_topic(topic) > 0)
+    }
+
+    pub fn is_used_up(&self, uncommitted: usize) -> bool {
+        uncommitted >= self.max
     }
 
     #[inline]

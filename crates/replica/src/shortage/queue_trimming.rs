@@ -90,6 +90,8 @@ pub(crate) struct QueueTrimming {
     effect_at: u64,
     /// The victim, and the smallest size of its backlogs since the last cut.
     least: Option<(TenantName, u64)>,
+    /// The large backlogs with `auto` that the last round has found. They are not among its [`StalledBacklogs`].
+    pub holding: BTreeSet<QueueOwner>,
 }
 
 /// The backlogs of one tenant.
@@ -118,6 +120,7 @@ struct SecondPassResults {
     causes: BTreeSet<TenantName>,
     filters: BTreeMap<Arc<str>, u32>,
     buffers: BTreeSet<Arc<str>>,
+    holding: BTreeSet<QueueOwner>,
     items: BacklogItems,
     spares_short: bool,
 }
@@ -193,7 +196,9 @@ impl QueueTrimming {
             round.last = sessions.next_queue_owner(round.last.as_ref());
             if round.last.is_some() {
                 round.visit_current_queue(sessions, out);
-            } else if let Some(SecondPassResults { mut filters, mut buffers, items, large, .. }) = round.findings {
+            } else if let Some(SecondPassResults { mut filters, mut buffers, holding, items, large, .. }) =
+                round.findings
+            {
                 self.next_at = now.at + TRIM_PAUSE_MS + sessions.len() as u64 / QUEUES_PER_MS;
                 let [delayed, all] = [sessions.delayed.add_to_size(StateSize::default()), sessions.size()]
                     .map(|size| resource_usage(size, round.need.shortage));
@@ -204,8 +209,9 @@ impl QueueTrimming {
                 let has_delayed = delayed > all / FREED_SHARE && !is_small_on_node;
                 self.outdated_from = (!is_memory).then(|| all.saturating_add(large));
                 self.items = if is_memory { items } else { BacklogItems::default() };
+                self.holding = holding;
                 if need.can_spare(self.items.kept, all) {
-                    (filters, buffers) = Default::default();
+                    (filters, buffers, self.holding) = Default::default();
                 }
                 return Some(StalledBacklogs { filters: FilterSums::new(&filters, now.at), buffers, has_delayed });
             } else {
@@ -260,6 +266,7 @@ impl QueueTrimming {
             causes,
             filters,
             buffers,
+            holding: BTreeSet::new(),
             items,
             spares_short,
         }
@@ -329,7 +336,8 @@ impl TrimRound {
             _ if is_short && findings.spares_short => {}
             _ if let Some(own) = declared => _ = findings.filters.insert(own.declaration.filter.as_str().into(), 1),
             _ if is_buffer => _ = findings.buffers.insert(name.into()),
-            _ if findings.filters.len() >= FILTERS_MAX => {}
+            _ if findings.filters.len() + findings.holding.len() >= FILTERS_MAX => {}
+            _ if queue.limits.holds() && sessions.has_version_6() => _ = findings.holding.insert(owner.clone()),
             Some(session) => {
                 let plain = session.subscriptions.iter().filter(|it| split_shared_filter(&it.filter).is_none());
                 findings.filters.extend(plain.map(|it| (it.filter.clone(), 1)));

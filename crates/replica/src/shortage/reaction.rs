@@ -154,6 +154,7 @@ impl Replica {
             .filter(|_| !self.is_guest())
         else {
             (self.shortages.backlogs, self.shortages.current) = (None, None);
+            self.holds.set_stalled(self.group.machine_mut(), Default::default());
             return self.shortages.trimming.cancel_round();
         };
         self.shortages.current = Some(shortage);
@@ -177,6 +178,7 @@ impl Replica {
         let causes = self.shortages.causes[resource_index(shortage)].as_deref();
         if let Some(backlogs) = self.shortages.trimming.step(self.group.machine(), need, causes, now, &mut requests) {
             self.shortages.backlogs = Some(Arc::new(backlogs));
+            self.holds.set_stalled(self.group.machine_mut(), std::mem::take(&mut self.shortages.trimming.holding));
         }
         if !requests.is_empty() {
             self.shortages.cut_index = self.group.applied_index() + 1;

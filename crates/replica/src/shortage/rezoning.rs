@@ -17,7 +17,7 @@ use mqtt::Version;
 use crate::instance::{ProposalOrigin, Replica};
 use crate::notice::ReplicaMode;
 use crate::readers::{ReadRuleSource, ReadRuleUpdater};
-use crate::request::{ConnectionFacts, Extension, QueueRules};
+use crate::request::{AUTO, ConnectionFacts, Extension, QueueRules};
 use crate::session::Session;
 
 /// Maximum number of session slots that one step examines. A step ends earlier when its requests reach `STEP_BYTES`, or when
@@ -187,8 +187,9 @@ impl Replica {
         };
         if let Some(tenant) = mqtt::tenant::of(&session.id) {
             let limits = self.rezoning.tenant_queues.as_ref()?(tenant)?;
-            (queue.count, queue.bytes) = (limits.messages.unwrap_or(queue.count), limits.bytes.unwrap_or(queue.bytes));
+            queue = QueueRules { bytes: limits.bytes.unwrap_or(queue.bytes), ..queue.with_count(limits.messages) };
         }
+        queue.refuses &= !(queue.count == AUTO && session.has_given_way());
         let own = session.rules.expiry;
         let is_from_client = Gateway::from_listener_id(facts.listener)
             .map_or(facts.level == Version::V5.level(), |gateway| gateway.may_need_expiry(own, of_zone));

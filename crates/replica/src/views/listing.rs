@@ -345,7 +345,7 @@ impl Replica {
             inflight_max: 0,
             mqueue_len,
             mqueue_bytes,
-            mqueue_max: session.queue_limits().count as usize,
+            mqueue_max: session.queue_limits().count_max() as usize,
             mqueue_dropped,
             awaiting_rel: session.awaiting_rel.ids.len(),
             awaiting_rel_max: 0,

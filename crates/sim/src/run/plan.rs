@@ -323,13 +323,20 @@ impl Plan {
         }
     }
 
+    /// The size of the messages for the limited queue, if that has `auto` and a limit in bytes. Nobody else takes these messages, so it
+    /// has to behave as with `refuse`.
+    pub fn auto_message_bytes(&self) -> Option<usize> {
+        let QueueLimit { len, overflow } = self.queue_limit;
+        (overflow == OverflowPolicy::Refuse && len % 2 == 0 && self.crowd == 0 && !self.switches).then_some(4_000)
+    }
+
     /// `audience` is that of a subscriber.
     pub fn zone(&self, session_durability: SessionDurability, audience: Option<Audience>) -> Arc<Zone> {
         let limit = (audience == Some(Audience::Limited)).then_some(self.queue_limit);
         let keeps_all = (self.has_stories || (self.is_routine && self.is_quorum()) || self.memory_max.is_some())
             && !audience.is_some_and(|it| self.drops_in_shortage(it));
         let overflow = if keeps_all { OverflowPolicy::Refuse } else { OverflowPolicy::DropOldest };
-        Arc::new(Zone {
+        let zone = Zone {
             name: if limit.is_some() { "limited" } else { "external" }.into(),
             session_durability,
             session_quorum_wait: self.quorum_wait,
@@ -338,6 +345,13 @@ impl Plan {
             max_inflight: Some(4),
             exclusive_subscription: true,
             ..Zone::default()
+        };
+        Arc::new(match limit.zip(self.auto_message_bytes()) {
+            Some((limit, bytes)) => {
+                let max_mqueue_bytes = Some((limit.len * bytes) as u64);
+                Zone { max_mqueue_len: None, max_mqueue_bytes, mqueue_overflow: OverflowPolicy::Auto, ..zone }
+            }
+            None => zone,
         })
     }
 }

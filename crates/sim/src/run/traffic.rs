@@ -294,6 +294,7 @@ impl Run<'_> {
         let mut payload = number.to_be_bytes().to_vec();
         match role {
             Role::Meter if topic.starts_with('b') => payload.resize(READING_BYTES, 0),
+            Role::Feeder if let Some(bytes) = self.plan.auto_message_bytes() => payload.resize(bytes, 0),
             Role::Roamer if self.plan.crowd == 0 && rng.random_ratio(1, 20) => payload.resize(3_000, 0),
             _ => {}
         }

@@ -9,6 +9,7 @@ mod dividing;
 mod failures;
 mod groups;
 mod guests;
+mod holding;
 mod isolation;
 mod lagging;
 mod limits;

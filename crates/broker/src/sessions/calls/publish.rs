@@ -137,7 +137,7 @@ impl ShardSessions {
     /// True if the connection with this serial number must not be read, as the Raft log holds it back.
     #[inline]
     pub(crate) fn is_slowed(&self, serial: u64) -> bool {
-        self.outbox.is_slowed(serial)
+        self.outbox.is_slowed(serial) || self.outbox.holds.pauses(serial)
     }
 
     /// Counts a message that is buffered for an unreachable peer.
@@ -356,6 +356,10 @@ impl RaftOutbox {
             State::Connected { session, .. }
                 if self.has_raft_log()
                     && self.refusal_reason(targets.logs.plain, topic).is_none()
+                    && !self
+                        .resolve(targets.logs.plain)
+                        .iter()
+                        .any(|group| self.lacks_room(group, topic).is_some())
                     && targets.groups.is_empty()
                     && targets.logs.unknown.is_empty() =>
             {

@@ -30,16 +30,16 @@ impl ShardSessions {
         (!groups.without(own.into()).iter().any(refuses)).then_some(groups)
     }
 
-    /// False if no message has a weight.
+    /// False if no message has a weight, or has to wait for a full queue.
     #[inline(always)]
-    pub(crate) fn may_delay_broadcasts(&self) -> bool {
-        self.outbox.is_divided() || self.outbox[SessionGroup::UNDIVIDED].weights.is_some()
+    pub(crate) fn may_postpone(&self) -> bool {
+        self.outbox.is_divided() || self.outbox.holds.may_postpone
     }
 
     /// False if a QoS 2 message of this client can neither wait nor be refused before its dispatch.
     #[inline(always)]
     pub(crate) fn may_hold_qos2(&self, slot: u32, clients: &Directory) -> bool {
-        clients[slot].is_replicated() || self.outbox.attachment(slot).is_some() || self.may_delay_broadcasts()
+        clients[slot].is_replicated() || self.outbox.attachment(slot).is_some() || self.may_postpone()
     }
 
     /// True if a message of QoS 1 or 2 has to wait because of its weight.

@@ -16,6 +16,7 @@ impl Shard {
     pub(crate) fn expire_session_waits(&mut self, now: Now, fx: &mut impl Effects) {
         self.sessions.dedup.expire(now);
         self.expire_waits(now, fx);
+        self.release_held_publishes(now, fx);
         self.advance_switch_back(now, fx);
         self.advance_relays(now, fx);
         self.expire_owner_checks(now, fx);

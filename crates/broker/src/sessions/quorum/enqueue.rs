@@ -48,6 +48,7 @@ impl RaftOutbox {
     fn refusal_in(&self, group: SessionGroup, topic: &str) -> Option<DropReason> {
         self[group]
             .refusal_reason(topic)
+            .or_else(|| self.hold_reason(group, topic))
             .or_else(|| self.lacks_disk_for(group, topic).then_some(DropReason::NoCapacity))
     }
 
@@ -63,16 +64,18 @@ impl RaftOutbox {
     }
 
     /// The uncommitted bytes that count for a group. Groups without a leader hold up no group that has one.
-    fn bytes_for_disk(&self, group: SessionGroup) -> usize {
+    pub(super) fn bytes_for_disk(&self, group: SessionGroup) -> usize {
         let all = self.groups().iter().map(|other| &self[other]);
         all.filter(|other| other.is_ready() || !self[group].is_ready()).map(|other| other.held_bytes()).sum()
     }
 
     /// True if disk or memory of one of these groups do not allow a message to this topic now.
     pub(crate) fn lacks_capacity_for(&self, groups: SessionGroups, topic: &str) -> bool {
-        self.resolve(groups)
-            .iter()
-            .any(|group| self[group].lacks_capacity_for(topic) || self.lacks_disk_for(group, topic))
+        self.resolve(groups).iter().any(|group| {
+            self[group].lacks_capacity_for(topic)
+                || self.lacks_disk_for(group, topic)
+                || self.hold_reason(group, topic) == Some(DropReason::NoCapacity)
+        })
     }
 
     /// Number of further messages to this topic that all these groups accept before publishers get back-pressure.
@@ -215,6 +218,7 @@ impl RaftOutbox {
         let (outbox, staged) = self.outbox_and_staged(group);
         outbox.batch.has_relays |= has_relays;
         write(&mut outbox.batch.requests, staged);
+        self.staged.groups().iter().for_each(|target| self.make_room_for_staged(target, Publisher::Any));
         self.staged.clear();
         true
     }
@@ -298,6 +302,7 @@ impl RaftOutbox {
             if let Some((_, frame)) = staged.frames().find(|(groups, _)| groups.contains(group)) {
                 staged.encode_publish(frame, by, &mut outbox.batch.requests);
             }
+            self.make_room_for_staged(group, by);
         }
         saturated
     }

@@ -205,7 +205,8 @@ impl Shard {
         true
     }
 
-    fn resend_inflight(&mut self, slot: u32, Delivery { item, mut message }: Delivery, fx: &mut impl Effects) {
+    fn resend_inflight(&mut self, slot: u32, next: Delivery, fx: &mut impl Effects) {
+        let Delivery { item, mut message } = next.with_gap_told();
         let options = Options::unpack(item.options);
         let rights = self.sessions.outbox.attachment_mut(slot).map_or(SessionRights::Kept, |own| own.rights);
         if let Some(reason) = message
@@ -239,7 +240,7 @@ impl Shard {
     fn enqueue_from_raft_log(&mut self, slot: u32, next: Delivery, fx: &mut impl Effects) {
         let affinity = next.item.affinity;
         let (Some(queued), Some(attachment)) =
-            (QueuedMessage::from_delivery(next), self.sessions.outbox.attachment_mut(slot))
+            (QueuedMessage::from_delivery(next.with_gap_told()), self.sessions.outbox.attachment_mut(slot))
         else {
             return;
         };

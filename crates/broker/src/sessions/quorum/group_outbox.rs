@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use model::DropReason;
 use model::collections::shrink::Shrink;
-use model::routing::routes::{RouteKnowledge, Table};
-use model::routing::subscription::Target;
+use model::routing::routes::{Member, RouteKnowledge, Table};
 use model::timing::replica::LAG_MS;
 use model::timing::shard::{FETCH_LIMIT_MS, LAZY_MS};
 use mqtt::Now;
@@ -17,9 +16,12 @@ use replica::notice::ReplicaMode;
 use replica::quorum_timeout::QuorumWaitPolicy;
 use replica::request::withdraw_refused;
 use replica::shortage::admission::{DiskShare, FilterSums, ShortageRefusal, WeightLimits};
+use replica::shortage::marks::Mark;
 use replica::{LogPosition, RequestBatch, SessionGroup};
+use smallvec::SmallVec;
 
 use super::feed::GroupReads;
+use super::hold_state::MarkedBy;
 use super::wait::{AfterCommit, CommitWait};
 
 /// Uncommitted bytes above which waiting clients are not read (back-pressure), and QoS 0 messages are dropped. Each subgroup has
@@ -64,8 +66,8 @@ pub struct GroupOutbox {
     pub(crate) weights: Option<Arc<FilterSums>>,
     pub(crate) allowance: WeightLimits,
     pub(crate) disk_share: Option<DiskShare>,
-    /// The filters of the queues that are full and refuse their publishers, if there are any.
-    refusing: Option<Box<Table<Target>>>,
+    /// The filters of the queues that are full, and of those that take the same messages, if there are any.
+    pub(super) refusing: Option<Box<Table<MarkedBy>>>,
     /// True until the first notices of a subgroup. Meanwhile the outbox uses the last state of the undivided group.
     is_inherited: bool,
     /// True if the group has asked for the wills of the clean sessions.
@@ -128,8 +130,8 @@ impl GroupOutbox {
             wants_wills: self.wants_wills,
             ..GroupOutbox::default()
         };
-        for (_, filter, _) in self.refusing.iter().flat_map(|table| table.iter()) {
-            subgroup.set_filter_refused(filter.into(), true, seed);
+        for (_, filter, marks) in self.refusing.iter().flat_map(|table| table.iter()) {
+            marks.iter().for_each(|by| subgroup.set_mark((filter, *by), true, seed));
         }
         subgroup
     }
@@ -175,14 +177,25 @@ impl GroupOutbox {
 
 /// Admission of messages.
 impl GroupOutbox {
-    pub(super) fn set_filter_refused(&mut self, filter: Arc<str>, refuses: bool, seed: u64) {
+    pub(super) fn set_mark(&mut self, (filter, by): (&str, MarkedBy), is_set: bool, seed: u64) {
         let table = self.refusing.get_or_insert_with(|| Box::new(Table::new(seed)));
-        if refuses {
-            table.insert(filter, Target::new(0, 0));
-        } else if let Some(id) = table.find(&filter) {
-            table.remove(id, Target::key_of_session(0));
+        if is_set {
+            table.insert(filter, by);
+        } else if let Some(id) = table.find(filter) {
+            table.remove(id, by.key());
         }
         self.refusing.take_if(|table| table.is_empty());
+    }
+
+    /// The marks of the filters that match a topic.
+    pub(super) fn marks_for(&self, topic: &str) -> SmallVec<[MarkedBy; 4]> {
+        let mut marks = SmallVec::new();
+        self.refusing.iter().for_each(|table| table.matches(topic, |_, all| marks.extend_from_slice(all)));
+        marks
+    }
+
+    pub(super) fn has_mark(&self, mark: Mark, topic: &str) -> bool {
+        self.refusing.is_some() && self.marks_for(topic).iter().any(|by| by.mark == mark)
     }
 
     #[inline]
@@ -234,9 +247,8 @@ impl GroupOutbox {
         if self.is_unavailable() {
             return Some(DropReason::NoQuorum);
         }
-        let mut reason = self.lacks_capacity_for(topic).then_some(DropReason::NoCapacity);
-        self.refusing.iter().for_each(|table| table.matches(topic, |_, _| reason = Some(DropReason::QueueRefuses)));
-        reason
+        let is_full = self.has_mark(Mark::Refuses, topic).then_some(DropReason::QueueRefuses);
+        is_full.or_else(|| self.lacks_capacity_for(topic).then_some(DropReason::NoCapacity))
     }
 
     #[inline]

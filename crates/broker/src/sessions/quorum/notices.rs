@@ -12,6 +12,7 @@ use replica::{Notices, SessionGroup, SessionGroups};
 
 use crate::clients::client::State;
 use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
+use crate::sessions::quorum::hold_state::MarkedBy;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::{Directory, Effects, Event, OwnedProfile, Profile, Shard, SubscribeDetails};
 
@@ -224,11 +225,18 @@ impl RaftOutbox {
                 groups.iter().for_each(|group| self[group].quorum_timeout.set_outlook(outlook, now));
             }
             Notice::Scarcity(scarcity) => self[group].scarcity = scarcity,
-            Notice::Weights(weights) => self[group].weights = weights,
+            Notice::Weights(weights) => {
+                self[group].weights = weights;
+                self.update_may_postpone();
+            }
             Notice::Allowance(allowance) => self[group].allowance = allowance,
             Notice::DiskShare(share) => self[group].disk_share = share,
             Notice::LaggingVoter(lags) => self[group].set_lagging_voter(lags),
-            Notice::Refusing(filter, refuses) => self[group].set_filter_refused(filter, refuses, rng.next_u64()),
+            Notice::Refusing(text, is_set) => {
+                self[group].set_mark(MarkedBy::parse(&text), is_set, rng.next_u64());
+                self.holds.changed_at = now;
+                self.update_may_postpone();
+            }
             Notice::FullBuffers(ids) => self.full_buffers = ids,
             Notice::Ids(ids) => self[group].ids = ids,
             Notice::Knowledge(knowledge) => self[group].knowledge = knowledge,

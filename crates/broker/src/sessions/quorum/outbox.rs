@@ -20,6 +20,7 @@ use replica::{LogPosition, SessionGroup, SessionGroups};
 use super::attachment::{Attachment, UnopenedSession};
 use super::feed::{DeliveryFeed, MessageFetches};
 use super::group_outbox::GroupOutbox;
+use super::hold_state::Holds;
 use super::missed::MissedGroups;
 use super::qos0::state::PathChanges;
 use super::staged_message::StagedMessage;
@@ -82,6 +83,7 @@ pub struct RaftOutbox {
     /// Connections under back-pressure, by serial number and group.
     pub(super) slowed: BTreeMap<(u64, SessionGroup), SlowedUntil>,
     pub(in crate::sessions) missed: MissedGroups,
+    pub(in crate::sessions) holds: Holds,
     pub(crate) full_buffers: BTreeSet<Arc<str>>,
     pub(crate) fetches: MessageFetches,
     pub(crate) wills: WillCopies,

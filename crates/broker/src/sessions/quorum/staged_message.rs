@@ -43,6 +43,12 @@ impl StagedMessage {
         mqtt::message::decode(model::routing::frame::parse(&self.frame)?.message).ok()
     }
 
+    /// The size of the message in a queue.
+    pub(super) fn message_bytes(&self) -> usize {
+        let in_frame = model::routing::frame::parse(&self.frame).map_or(0, |frame| frame.message.len());
+        in_frame + self.large_payload().map_or(0, <[u8]>::len)
+    }
+
     /// Encodes the request that publishes `frame`, completed by the payload of a large message.
     #[inline]
     pub fn encode_publish(&self, frame: &[u8], by: Publisher, out: &mut Vec<u8>) {

@@ -101,7 +101,13 @@ function kinds() {
     },
     sessions_queue_high: {
       title: t("A queue is nearly full"),
-      text: t("A full queue drops its oldest messages or refuses publishers."),
+      text: t("A full queue holds its publishers back or drops its oldest messages."),
+      todo: t("Let the clients take their messages, or end their sessions."),
+      more: cluster,
+    },
+    sessions_queue_gap: {
+      title: t("A queue has dropped messages"),
+      text: t("Its consumer learns of that with its next message."),
       todo: t("Let the clients take their messages, or end their sessions."),
       more: cluster,
     },

@@ -26,7 +26,7 @@ pub fn is_kept(run: &Run<'_>) -> Verdict {
     let relayed = queued.iter().filter(|it| run.is_divided() && run.troubles.slow.is_recent(it.sent_at)).count();
     let max = limit.len
         + match limit.overflow {
-            OverflowPolicy::Refuse => 2 * PENDING_MAX + relayed,
+            OverflowPolicy::Auto | OverflowPolicy::Refuse => 2 * PENDING_MAX + relayed,
             OverflowPolicy::DropOldest => {
                 queued.iter().filter(|it| may_still_be_relayed(run, it) || may_still_be_forwarded(run, it)).count()
             }

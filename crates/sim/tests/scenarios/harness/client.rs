@@ -39,6 +39,8 @@ pub struct Received {
     pub dup: bool,
     /// The seconds until it expires.
     pub expiry: Option<u32>,
+    /// True if it has the user property `queue-gap`.
+    pub is_after_gap: bool,
 }
 
 impl From<packet::Packet<'_>> for Packet {
@@ -55,6 +57,7 @@ impl From<packet::Packet<'_>> for Packet {
                 retain: p.retain,
                 dup: p.dup,
                 expiry: p.properties.iter().find_map(expiry),
+                is_after_gap: p.properties.iter().any(|it| matches!(it, Property::User(("queue-gap", _)))),
             }),
             Wire::Ack(p) => Packet::Ack(p.kind, p.packet_id, p.reason),
             Wire::Suback(p) => Packet::Suback(p.packet_id, p.codes.to_vec()),

@@ -450,7 +450,8 @@ impl Node {
     }
 
     fn add_rule(&self, filter: &str, set: impl Fn(&mut Actions)) {
-        let selector = Selector::new(&[EventKind::Published], SelectorScope::Topics(vec![filter.into()]));
+        let scope = SelectorScope::Topics(vec![filter.into()]);
+        let selector = Selector::new(&[EventKind::Published], scope.clone()).and_sink(scope);
         self.each_shard(|shard, _, fx| {
             set(&mut fx.io.actions);
             shard.select_events(Selection::new([&selector]));

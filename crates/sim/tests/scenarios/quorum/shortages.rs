@@ -15,6 +15,13 @@ fn with_good_neighbours(overflow: OverflowPolicy) -> (Cluster, Client) {
     (nodes, live)
 }
 
+fn dropping(count: usize, set: impl FnOnce(&mut Config)) -> Cluster {
+    quorum_with(count, |config| {
+        config.zone.mqueue_overflow = OverflowPolicy::DropOldest;
+        set(config);
+    })
+}
+
 fn are_served(nodes: &Cluster, mut live: Client) {
     nodes[1].client("publisher").publish("live", "arrives", 1);
     assert_eq!(live.message().text, "arrives");
@@ -225,7 +232,7 @@ fn delayed_messages_are_refused_only_for_a_large_backlog_or_as_one() {
 
 #[test]
 fn a_large_group_is_shortened_again_when_small_groups_take_the_memory_that_it_has_freed() {
-    let nodes = Cluster::with(1, |config| config.divided());
+    let nodes = dropping(1, Config::divided);
     let node = &nodes[0];
     for subgroup in SessionGroups::SUBGROUPS.iter() {
         absent(node, &id_in(subgroup, "device"), if subgroup == SessionGroup::FIRST { "t" } else { "all" }, 1);
@@ -243,7 +250,7 @@ fn a_large_group_is_shortened_again_when_small_groups_take_the_memory_that_it_ha
 
 #[test]
 fn small_groups_stop_growing_and_lose_nothing_when_the_memory_of_one_node_is_used_up() {
-    let nodes = quorum_with(3, Config::divided);
+    let nodes = dropping(3, Config::divided);
     let large = nodes[0].connect(&id_in(SessionGroup::FIRST, "large")).expiry(600);
     large.zone(|zone| zone.mqueue_overflow = OverflowPolicy::Refuse).open().subscribe("t", 1).acknowledge_by_hand();
     let small = SessionGroups::SUBGROUPS.without(SessionGroup::FIRST.into());
@@ -268,7 +275,7 @@ fn small_groups_stop_growing_and_lose_nothing_when_the_memory_of_one_node_is_use
 
 #[test]
 fn absent_consumers_that_overfill_a_disk_cause_no_refusal_although_the_largest_is_in_a_small_group() {
-    let nodes = quorum_with(3, |config| {
+    let nodes = dropping(3, |config| {
         config.divided();
         config.log_bytes = 1 << 20;
     });
@@ -359,7 +366,7 @@ fn a_burst_of_twice_the_size_of_the_disks_causes_no_refusal_for_others() {
 
 #[test]
 fn a_crowd_whose_queues_can_be_cut_causes_no_refusal_for_shorter_queues_that_drop_nothing() {
-    let node = &quorum_with(1, Config::undivided)[0];
+    let node = &dropping(1, Config::undivided)[0];
     (0..20).for_each(|n| absent(node, &format!("crowd{n}"), "all", 1));
     let _readers = Vec::from_iter((0..10).map(|n| {
         let reader = node.connect(&format!("reader{n}")).expiry(600);
@@ -405,7 +412,7 @@ fn a_shorter_queue_is_refused_only_if_it_could_use_up_the_memory_for_others() {
 
 #[test]
 fn a_short_queue_is_not_refused_for_the_longer_ones_of_other_groups() {
-    let nodes = quorum_with(1, Config::divided);
+    let nodes = dropping(1, Config::divided);
     let node = &nodes[0];
     let others = SessionGroups::SUBGROUPS.without(SessionGroup::FIRST.into());
     others.iter().for_each(|subgroup| absent(node, &id_in(subgroup, "crowd"), "all", 1));

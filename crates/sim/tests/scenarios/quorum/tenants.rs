@@ -27,9 +27,10 @@ fn absent_of(node: &Node, tenant: &str, topic: &str) {
 
 /// The one queue of `bolt` is longer than each of `acme`, and goes on growing slowly. Message `n` is `payload(n)`.
 fn spares_the_neighbour(seed: u64, (waiting, flood): (u32, u32), payload: fn(u32) -> String, limit: fn(&Node)) {
+    let overflow = if seed < 4 { OverflowPolicy::DropOldest } else { OverflowPolicy::Auto };
     // In the last run each node has only half of the twelve groups.
     let nodes = quorum_with(if seed == 3 { 6 } else { 3 }, |config| {
-        config.log_bytes = 1 << 20;
+        (config.log_bytes, config.zone.mqueue_overflow) = (1 << 20, overflow);
         if seed == 3 {
             config.divided();
         }
@@ -52,26 +53,30 @@ fn spares_the_neighbour(seed: u64, (waiting, flood): (u32, u32), payload: fn(u32
         }
         nodes.wait(u64::from(10_000 / flood));
     }
-    assert!(nodes.iter().any(|node| node.dropped(DropReason::Shortened) > 0), "seed {seed}");
+    let has = |reason| nodes.iter().any(|node| node.dropped(reason) > 0);
+    assert_eq!(has(DropReason::Shortened), overflow == OverflowPolicy::DropOldest, "seed {seed}");
+    assert!(has(DropReason::Shortened) || has(DropReason::NoCapacity), "seed {seed}");
     let mut archive = of_tenant(&nodes[2], "bolt", "archive", 3_600);
     (1..=sent).for_each(|number| assert!(archive.message().text == payload(number), "seed {seed}: message {number}"));
 }
 
 #[test]
 fn a_tenant_that_fills_the_disk_costs_another_one_nothing() {
-    (0..4).for_each(|seed| spares_the_neighbour(seed, (24, 400), large, |node| node.limit_disk(40_000_000)));
+    (0..5).for_each(|seed| spares_the_neighbour(seed, (24, 400), large, |node| node.limit_disk(40_000_000)));
 }
 
 #[test]
 fn a_tenant_that_fills_the_memory_costs_another_one_nothing() {
-    (0..4).for_each(|seed| {
+    (0..5).for_each(|seed| {
         spares_the_neighbour(seed, (600, 10_000), |n| n.to_string(), |node| node.limit_memory(100_000))
     });
 }
 
 #[test]
 fn a_few_messages_are_not_cut_for_a_backlog_that_has_stopped_growing() {
-    let nodes = quorum_with(3, |config| config.log_bytes = 1 << 20);
+    let nodes = quorum_with(3, |config| {
+        (config.log_bytes, config.zone.mqueue_overflow) = (1 << 20, OverflowPolicy::DropOldest)
+    });
     let hoarder = connect(&nodes[0], "acme", "hoarder").expiry(3_600);
     let mut hoarder = hoarder.zone(|it| it.mqueue_overflow = OverflowPolicy::Refuse).open();
     hoarder.subscribe("large", 1);

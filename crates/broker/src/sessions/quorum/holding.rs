@@ -1,0 +1,175 @@
+//! A full queue holds its publishers back (ADR 0167). Their messages wait here before the dispatch, while their connections are still
+//! read. A message that others take too passes a queue with `auto`, which drops its oldest for it.
+
+use model::DropReason;
+use model::timing::shard::{HOLD_CHECK_MS, HOLD_MS};
+use mqtt::session::AckTicket;
+use mqtt::{Message, MessageRef, Now, QoS};
+use replica::SessionGroup;
+use replica::request::{Extension, Publisher};
+use replica::shortage::marks::Mark;
+use smallvec::SmallVec;
+
+use super::hold_state::MarkedBy;
+use super::outbox::RaftOutbox;
+use crate::clients::client::State;
+use crate::observers::review::PostponedPacket;
+use crate::{Effects, ReviewResult, Shard};
+
+/// Bytes of the held messages of one connection above which it is not read.
+const HELD_BYTES_MAX: usize = 1 << 20;
+/// Maximum number of publishers that one check visits.
+const CHECKED_MAX: usize = 1_024;
+
+impl RaftOutbox {
+    /// The mark of the queues with `auto` in a group that have no room for a message to this topic.
+    pub(in crate::sessions) fn lacks_room(&self, group: SessionGroup, topic: &str) -> Option<Mark> {
+        let outbox = &self[group];
+        let is_short = || {
+            outbox.scarcity.is_active()
+                || outbox.disk_share.as_ref().is_some_and(|it| it.is_used_up(self.bytes_for_disk(group)))
+        };
+        let is_stalled = outbox.has_mark(Mark::Stalled, topic) && is_short();
+        if is_stalled { Some(Mark::Stalled) } else { outbox.has_mark(Mark::Full, topic).then_some(Mark::Full) }
+    }
+
+    /// True if a hold of this topic would starve a sink, a stream or another consumer. A shared group is one consumer.
+    fn is_taken_by_others(&self, topic: &str) -> bool {
+        let all: SmallVec<[MarkedBy; 8]> = self.groups().iter().flat_map(|it| self[it].marks_for(topic)).collect();
+        let holds = |group: u32| group != 0 && all.iter().any(|by| by.group == group && by.mark != Mark::Taken);
+        all.iter().any(|by| by.mark == Mark::Taken && !holds(by.group)) || self.holds.sinks.has_sink(topic)
+    }
+
+    /// The reason why a queue with `auto` in this group does not let a message to this topic pass.
+    pub(super) fn hold_reason(&self, group: SessionGroup, topic: &str) -> Option<DropReason> {
+        let mark = self.lacks_room(group, topic).filter(|_| !self.is_taken_by_others(topic))?;
+        Some(if mark == Mark::Full { DropReason::QueueRefuses } else { DropReason::NoCapacity })
+    }
+
+    /// Call it when the staged message has entered the batches.
+    #[inline]
+    pub(super) fn make_room_for_staged(&mut self, group: SessionGroup, by: Publisher) {
+        if self[group].refusing.is_some() {
+            self.displace_for_staged(group, by);
+        }
+    }
+
+    #[cold]
+    fn displace_for_staged(&mut self, group: SessionGroup, by: Publisher) {
+        let Some(message) = self.staged.message().filter(|it| it.qos > QoS::AtMostOnce) else { return };
+        let Some(mark) = self.lacks_room(group, message.topic).filter(|_| self.is_taken_by_others(message.topic))
+        else {
+            return;
+        };
+        let (bytes, mut request) = (self.staged.message_bytes() as u64, Vec::new());
+        Extension::Displace { topic: message.topic, bytes, is_short: mark == Mark::Stalled }
+            .encode_for(by, &mut request);
+        self.open_batch(group).into_iter().for_each(|outbox| outbox.batch.requests.append(&mut request));
+    }
+
+    pub(super) fn update_may_postpone(&mut self) {
+        let has_marks = self.subgroups.iter().chain([&self.undivided]).any(|group| group.refusing.is_some());
+        self.holds.may_hold = has_marks || self.holds.check_at.is_some();
+        self.holds.may_postpone = self.holds.may_hold || self.undivided.weights.is_some();
+    }
+}
+
+impl Shard {
+    /// Returns true if a message of QoS 1 or 2 now waits for a full queue, or behind one that does. MQTT 5.0 can refuse it, and so
+    /// waits only for a moment. A gateway has to answer its own client, and never waits.
+    #[inline(never)]
+    pub(crate) fn hold_publish(
+        &mut self,
+        slot: u32,
+        ack: AckTicket,
+        message: &MessageRef<'_>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> bool {
+        if !self.sessions.outbox.holds.may_hold {
+            return false;
+        }
+        let (client, outbox) = (&mut self.clients[slot], &mut self.sessions.outbox);
+        let (serial, is_v5) = (client.serial, client.info.version.is_v5());
+        let until = if is_v5 { outbox.holds.changed_at.plus(HOLD_MS) } else { Now(u64::MAX) };
+        let holds = |group: SessionGroup| {
+            outbox.hold_reason(group, message.topic).is_some()
+                || (!is_v5 && outbox[group].has_mark(Mark::Refuses, message.topic))
+        };
+        let may_wait = now < until && client.info.listener.gateway.is_none();
+        let waits = outbox.holds.publishers.contains_key(&serial) || (may_wait && outbox.groups().iter().any(holds));
+        let (true, State::Connected { conn, session }) = (waits, &mut client.state) else { return false };
+        // The session may be stored or handed off meanwhile. A resent PUBLISH must then count as new.
+        session.forget_publish(ack);
+        let (own, is_dup) = (outbox.holds.publishers.entry(serial).or_default(), self.source.is_dup);
+        // Some clients repeat an unanswered PUBLISH on the same connection.
+        if is_dup && own.messages.iter().any(|(earlier, ..)| earlier.ack.packet_id() == ack.packet_id()) {
+            return true;
+        }
+        let (packet, message) =
+            (PostponedPacket { conn: *conn, slot, serial, ack, is_dup, was_held: true }, message.to_message());
+        own.bytes += held_bytes(&message);
+        own.messages.push_back((packet, message, until));
+        own.is_paused |= own.bytes > HELD_BYTES_MAX;
+        if own.is_paused {
+            fx.pause(*conn);
+        }
+        outbox.holds.check_at.get_or_insert(now.plus(HOLD_CHECK_MS));
+        true
+    }
+
+    /// Publishes the held messages that may go on, if the check is due.
+    pub(in crate::sessions) fn release_held_publishes(&mut self, now: Now, fx: &mut impl Effects) {
+        let holds = &mut self.sessions.outbox.holds;
+        if holds.check_at.is_none_or(|at| now < at) {
+            return;
+        }
+        let serials = Vec::from_iter(holds.publishers.range(holds.next..).map(|(serial, _)| *serial).take(CHECKED_MAX));
+        holds.next = serials.get(CHECKED_MAX - 1).map_or(0, |last| last + 1);
+        let mut pause_ms = HOLD_CHECK_MS;
+        for serial in serials {
+            while let Some((packet, message)) = self.take_released(serial, now) {
+                self.resume_publish(packet, message, ReviewResult::Keep, now, fx);
+                pause_ms = 1;
+                let has_ended = !self.sessions.outbox.holds.publishers.contains_key(&serial);
+                if has_ended && self.clients.conn_with_serial(packet.slot, serial).is_some() {
+                    self.resume_after_ack(packet.slot, packet.conn, now, fx);
+                }
+            }
+            let outbox = &mut self.sessions.outbox;
+            if !outbox.log_has_capacity() && pause_ms < HOLD_CHECK_MS {
+                outbox.holds.next = serial + 1;
+                break;
+            }
+        }
+        let outbox = &mut self.sessions.outbox;
+        outbox.holds.check_at = (!outbox.holds.publishers.is_empty()).then_some(now.plus(pause_ms));
+        outbox.update_may_postpone();
+    }
+
+    /// Takes the oldest message of a publisher if it may go on. Forgets the messages of a connection that has ended.
+    fn take_released(&mut self, serial: u64, now: Now) -> Option<(PostponedPacket, Message)> {
+        let outbox = &mut self.sessions.outbox;
+        let (packet, message, until) = outbox.holds.publishers.get(&serial)?.messages.front()?;
+        let client = self.clients.get(packet.slot).filter(|client| client.serial == serial);
+        let Some(State::Connected { session, .. }) = client.map(|client| &client.state) else {
+            outbox.holds.publishers.remove(&serial);
+            return None;
+        };
+        let is_refused = now < *until && outbox.refusal_reason(outbox.groups(), message.view().topic).is_some();
+        if is_refused || session.has_many_pending_acks() || outbox.is_slowed(serial) || !outbox.log_has_capacity() {
+            return None;
+        }
+        let own = outbox.holds.publishers.get_mut(&serial)?;
+        let (packet, message, _) = own.messages.pop_front()?;
+        own.bytes -= held_bytes(&message);
+        if own.messages.is_empty() {
+            outbox.holds.publishers.remove(&serial);
+        }
+        Some((packet, message))
+    }
+}
+
+fn held_bytes(message: &Message) -> usize {
+    size_of::<(PostponedPacket, Message, Now)>() + message.as_bytes().len()
+}
