@@ -235,7 +235,7 @@ impl Spool {
 
     /// Bytes that are only in memory.
     pub fn unwritten_bytes(&self) -> usize {
-        self.segments.iter().map(|segment| segment.unwritten.len()).sum()
+        self.segments.iter().map(Segment::unwritten_bytes).sum()
     }
 
     pub fn is_synced(&self) -> bool {

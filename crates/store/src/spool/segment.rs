@@ -21,7 +21,10 @@ pub(super) struct Segment {
     salt: u64,
     /// Number of bytes written to the file. `unwritten` holds the bytes that follow them.
     written: u64,
-    pub unwritten: Vec<u8>,
+    unwritten: Vec<u8>,
+    /// The last written bytes, until a sync confirms them.
+    unsynced: Vec<u8>,
+    has_sync_failed: bool,
     /// The file offset after the last record that was read.
     read: u64,
     /// Whether the segment takes no more records. Files of an earlier process are sealed, as their end may be torn.
@@ -65,7 +68,8 @@ impl Segment {
     pub fn write(&mut self) -> io::Result<()> {
         if !self.unwritten.is_empty() {
             self.open_for_write()?.write_all_at(&self.unwritten, self.written)?;
-            (self.written, self.unwritten, self.is_synced) = (self.bytes(), Vec::new(), false);
+            (self.written, self.is_synced) = (self.bytes(), false);
+            self.unsynced.extend(std::mem::take(&mut self.unwritten));
         }
         Ok(())
     }
@@ -74,7 +78,8 @@ impl Segment {
         if self.is_synced || self.written == 0 {
             return Ok(());
         }
-        self.open_for_write()?.sync_data()?;
+        let synced = self.open_for_write().and_then(|file| file.sync_data());
+        self.finish_sync(synced)?;
         if self.is_sealed && self.unwritten.is_empty() {
             let complete = self.path.with_file_name(file_name(self.numbers.start, self.numbers.end, self.salt));
             fs::rename(&self.path, &complete)?;
@@ -82,6 +87,22 @@ impl Segment {
         }
         self.is_synced = true;
         Ok(())
+    }
+
+    /// After a failed sync the kernel may forget the bytes, and confirm the next sync. So they have to be written again.
+    pub fn finish_sync(&mut self, outcome: io::Result<()>) -> io::Result<()> {
+        let unsynced = std::mem::take(&mut self.unsynced);
+        self.has_sync_failed = outcome.is_err();
+        if self.has_sync_failed {
+            self.written -= unsynced.len() as u64;
+            self.unwritten.splice(..0, unsynced);
+        }
+        outcome
+    }
+
+    /// Bytes that the disk has not taken.
+    pub fn unwritten_bytes(&self) -> usize {
+        self.unwritten.len() + if self.has_sync_failed { self.unsynced.len() } else { 0 }
     }
 
     fn open_for_write(&self) -> io::Result<File> {

@@ -122,3 +122,23 @@ fn foreign_files_are_left_alone() {
     spool.remove().unwrap();
     assert_eq!(files(directory.path()), foreign);
 }
+
+#[test]
+fn the_bytes_of_a_failed_sync_are_written_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut spool = open(directory.path());
+    append(&mut spool, 0..2);
+    spool.sync().unwrap();
+    append(&mut spool, 2..4);
+    spool.write().unwrap();
+    append(&mut spool, 4..5);
+    spool.segments[0].finish_sync(Err(io::Error::other("EIO"))).unwrap_err();
+    let file = File::options().write(true).open(&files(directory.path())[0]).unwrap();
+    file.set_len(2 * RECORD_BYTES as u64).unwrap();
+    spool.write().unwrap();
+    assert_eq!(spool.unwritten_bytes(), 3 * RECORD_BYTES);
+    spool.sync().unwrap();
+    assert_eq!(spool.unwritten_bytes(), 0);
+    drop(spool);
+    assert_eq!(read(&mut open(directory.path()), 99), [0, 1, 2, 3, 4]);
+}
