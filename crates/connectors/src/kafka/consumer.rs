@@ -2,8 +2,9 @@
 //!
 //! The consumer's thread hands over one batch at a time and waits. Meanwhile librdkafka sends the heartbeats.
 
+use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rdkafka::config::RDKafkaLogLevel;
@@ -20,6 +21,8 @@ const BATCH_MAX: usize = 500;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Poll timeout: the thread starts to leave the group within this time after its consumer is dropped.
 const POLL_TIME: Duration = Duration::from_millis(200);
+/// Compaction and transactions leave many holes between offsets. After such a hole, those of this time are not looked into.
+const HOLE_PAUSE: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub struct ConsumerGroupOptions {
@@ -34,6 +37,8 @@ pub struct IncomingMessage<'a> {
     pub topic: &'a str,
     pub partition: i32,
     pub offset: i64,
+    /// The number of records before this one that Kafka has deleted before the group read them.
+    pub missed: u64,
     /// Milliseconds since 1970.
     pub timestamp: Option<i64>,
     pub key: Option<&'a [u8]>,
@@ -64,8 +69,18 @@ struct GroupMember<T> {
     log: ClientLog,
     request_timeout: Duration,
     batch: Mutex<Batch<T>>,
+    /// The positions in the assigned partitions, by topic. An error ends the member, as it cannot tell where to start.
+    positions: Mutex<KafkaResult<Positions>>,
     events: mpsc::Sender<Event<T>>,
     acknowledgements: Mutex<mpsc::Receiver<()>>,
+}
+
+type Positions = HashMap<String, HashMap<i32, Position>>;
+
+#[derive(Default)]
+struct Position {
+    next_offset: Option<i64>,
+    last_hole: Option<Instant>,
 }
 
 struct Batch<T> {
@@ -90,6 +105,7 @@ impl<T: Send + 'static> Consumer<T> {
             log: cluster.new_client_log(),
             request_timeout: cluster.request_timeout,
             batch: Mutex::new(Batch::new()),
+            positions: Mutex::new(Ok(Positions::new())),
             events: sender.clone(),
             acknowledgements: Mutex::new(receiver),
         };
@@ -124,7 +140,8 @@ fn consumer_config(cluster: &Cluster, group: &ConsumerGroupOptions) -> ClientCon
     let mut config = cluster.config.clone();
     config
         .set("group.id", &group.id)
-        .set("auto.offset.reset", if group.starts_at_end { "latest" } else { "earliest" })
+        // This also applies to an offset that has run out. `find_positions` moves a new group to the end.
+        .set("auto.offset.reset", "earliest")
         .set("enable.auto.offset.store", "false")
         .set("auto.commit.interval.ms", "1000")
         // The shortest session timeout that Kafka brokers allow by default.
@@ -150,9 +167,14 @@ fn consume<T: Send>(
     client.subscribe(&Vec::from_iter(member.group.topics.iter().map(String::as_str)))?;
     let mut is_collecting = false;
     while !member.events.is_closed() {
-        is_collecting = match client.poll(if is_collecting { Duration::ZERO } else { POLL_TIME }) {
+        let polled = client.poll(if is_collecting { Duration::ZERO } else { POLL_TIME });
+        if let Err(error) = &*member.positions.lock() {
+            return Err(error.clone());
+        }
+        is_collecting = match polled {
             Some(Ok(message)) => {
-                let (message, mut batch) = (IncomingMessage::new(&message), member.batch.lock());
+                let (mut message, mut batch) = (IncomingMessage::new(&message), member.batch.lock());
+                message.missed = member.count_missed(client, &message).unwrap_or(0);
                 convert(&message, &mut batch.items);
                 batch.record_message(&message);
                 batch.count < BATCH_MAX && batch.bytes < BATCH_BYTES_MAX
@@ -188,21 +210,46 @@ impl<T: Send> GroupMember<T> {
         }
     }
 
-    /// Commits the current end offset for each partition that has no committed offset. Otherwise the partition's next owner
-    /// would start at a later end offset, and skip messages.
-    fn commit_initial_offsets(&self, client: &BaseConsumer<Self>, partitions: &TopicPartitionList) -> KafkaResult<()> {
-        let (committed, mut new) =
-            (client.committed_offsets(partitions.clone(), self.request_timeout)?, TopicPartitionList::new());
-        for partition in committed.elements() {
+    /// Advances the position of a message's partition. Returns the number of records that it skips because Kafka has deleted them.
+    fn count_missed(&self, client: &BaseConsumer<Self>, message: &IncomingMessage<'_>) -> Option<u64> {
+        let mut positions = self.positions.lock();
+        let position = positions.as_mut().ok()?.get_mut(message.topic)?.get_mut(&message.partition)?;
+        let expected = position.next_offset.replace(message.offset + 1)?;
+        if message.offset <= expected || position.last_hole.is_some_and(|at| at.elapsed() < HOLE_PAUSE) {
+            return None;
+        }
+        let limits = client.fetch_watermarks(message.topic, message.partition, self.request_timeout);
+        let missed = limits.map_or(message.offset, |(oldest, _)| oldest.min(message.offset)) - expected;
+        position.last_hole = (missed <= 0).then(Instant::now);
+        missed.try_into().ok()
+    }
+
+    /// Reads the committed offsets of an assignment. With `starts_at_end`, a partition without one gets its end offset.
+    fn find_positions(&self, client: &BaseConsumer<Self>, partitions: &TopicPartitionList) -> KafkaResult<Positions> {
+        let (mut positions, mut new) = (Positions::new(), TopicPartitionList::new());
+        for partition in client.committed_offsets(partitions.clone(), self.request_timeout)?.elements() {
             partition.error()?;
-            if partition.offset() == Offset::Invalid {
-                new.add_partition_offset(partition.topic(), partition.partition(), Offset::End)?;
+            let (topic, number) = (partition.topic(), partition.partition());
+            let position = positions.entry(topic.to_owned()).or_default().entry(number).or_default();
+            match partition.offset() {
+                Offset::Offset(offset) => position.next_offset = Some(offset),
+                _ if self.group.starts_at_end => new.add_partition_offset(topic, number, Offset::End)?,
+                _ => {}
             }
         }
         if new.count() == 0 {
-            return Ok(());
+            return Ok(positions);
         }
-        client.commit(&client.offsets_for_times(new, self.request_timeout)?, CommitMode::Sync)
+        // Without the commit, the partition's next owner would start at a later end offset, and skip messages.
+        let ends = client.offsets_for_times(new.clone(), self.request_timeout);
+        if let Err(error) = ends.and_then(|ends| client.commit(&ends, CommitMode::Sync)) {
+            self.log.warn(&format!("the first offsets of the group {} are not committed: {error}", self.group.id));
+            for partition in new.elements() {
+                let assigned = partitions.find_partition(partition.topic(), partition.partition());
+                assigned.map_or(Ok(()), |mut assigned| assigned.set_offset(Offset::End))?;
+            }
+        }
+        Ok(positions)
     }
 }
 
@@ -231,11 +278,9 @@ impl<T: Send> ConsumerContext for GroupMember<T> {
     fn pre_rebalance(&self, client: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         self.deliver_batch(client);
         let Rebalance::Assign(partitions) = rebalance else { return self.send_event(Event::Assigned(0)) };
-        if self.group.starts_at_end
-            && partitions.count() > 0
-            && let Err(error) = self.commit_initial_offsets(client, partitions)
-        {
-            self.log.warn(&format!("the first offsets of the group {} are not committed: {error}", self.group.id));
+        if partitions.count() > 0 {
+            let positions = self.find_positions(client, partitions);
+            *self.positions.lock() = positions;
         }
         self.send_event(Event::Assigned(partitions.count()));
     }
@@ -268,6 +313,7 @@ impl<'a> IncomingMessage<'a> {
             topic: message.topic(),
             partition: message.partition(),
             offset: message.offset(),
+            missed: 0,
             timestamp: message.timestamp().to_millis(),
             key: message.key(),
             value: message.payload(),

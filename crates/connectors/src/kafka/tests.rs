@@ -180,6 +180,46 @@ async fn a_batch_without_an_acknowledgement_goes_to_the_next_member() {
 }
 
 #[tokio::test]
+async fn a_group_whose_offset_has_run_out_reads_the_oldest_record_and_counts_the_gap() {
+    let mock = mock(1);
+    let producer = producer(&options(&mock));
+    let mut first = consumer(&mock);
+    wait_for(&mut first, |event| *event == Event::Assigned(1)).await;
+    first.leave().await;
+    // The mock keeps 5 MB of a partition.
+    let value = "x".repeat(1_500);
+    for _ in 0..40 {
+        assert_eq!(producer.send(&[&*value; 100].map(message)).await, vec![DeliveryReport::Delivered; 100]);
+    }
+    let group = ConsumerGroupOptions { id: "g".into(), topics: vec!["t".into()], starts_at_end: true };
+    let place = |it: &IncomingMessage<'_>, out: &mut Vec<String>| out.push(format!("{} {}", it.offset, it.missed));
+    let mut second = Consumer::start(&Cluster::new(&options(&mock)).unwrap(), &group, place).unwrap();
+    let Event::Batch(places) = wait_for(&mut second, |event| matches!(event, Event::Batch(_))).await else { panic!() };
+    let (offset, missed) = places[0].split_once(' ').unwrap();
+    assert!(offset == missed && offset != "0" && places[1..].iter().all(|it| it.ends_with(" 0")), "{places:?}");
+    second.leave().await;
+}
+
+#[tokio::test]
+async fn a_new_group_starts_at_the_end_also_if_its_first_commit_fails() {
+    let mock = mock(1);
+    let producer = producer(&options(&mock));
+    send(&producer, "old").await;
+    mock.request_errors(Request::OffsetCommit, &[RD_KAFKA_RESP_ERR_OFFSET_METADATA_TOO_LARGE]);
+    let mut member = consumer(&mock);
+    wait_for(&mut member, |event| *event == Event::Assigned(1)).await;
+    // The member finds the end some time after its assignment.
+    let event = loop {
+        send(&producer, "new").await;
+        if let Ok(event) = tokio::time::timeout(Duration::from_secs(1), member.next()).await {
+            break event;
+        }
+    };
+    assert!(matches!(&event, Some(Event::Batch(values)) if values[0] == "new"), "{event:?}");
+    member.leave().await;
+}
+
+#[tokio::test]
 async fn a_member_reports_that_its_group_refuses_it() {
     let mock = mock(1);
     mock.request_errors(Request::JoinGroup, &[RD_KAFKA_RESP_ERR_GROUP_AUTHORIZATION_FAILED]);

@@ -212,8 +212,12 @@ impl SourceChannel {
 
     /// Counts and logs a message that the source drops because it can never be published.
     pub fn count_failed(&self, why: String) {
+        self.count_lost(1, why);
+    }
+
+    pub fn count_lost(&self, count: u64, why: String) {
         let (mut metrics, mut logged_at) = (self.metrics.lock(), self.logged_at.lock());
-        metrics.failed += 1;
+        metrics.failed += count;
         if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             *logged_at = Some(Instant::now());
             tracing::error!(resource = self.id, why, total = metrics.failed, "a source drops a message");

@@ -41,7 +41,7 @@ pub const KAFKA_CONSUMER: ResourceType = ResourceType {
             ["Templates have `key`, `value`, `headers`, `topic`, `partition`, `offset` and `ts`.",
              "模板可使用 `key`、`value`、`headers`、`topic`、`partition`、`offset` 和 `ts`。"]).required(),
         Field::new("offset_reset_policy", FieldKind::Choice(&["latest", "earliest"]), ["Start", "起始位置"],
-            ["The position in a partition for which the group has no valid one.", "消费者组在分区中没有有效位置时的起点。"]).default("latest"),
+            ["The position in a partition that the group has never read.", "消费者组从未读取过某分区时的起点。"]).default("latest"),
         MECHANISM, USERNAME, PASSWORD, KEEPALIVE, SSL, CACERTFILE, CERTFILE, KEYFILE, VERIFY, BROKER_NAME, REQUEST_TIMEOUT,
     ],
     open,
@@ -150,6 +150,12 @@ impl KafkaSource {
         let (mappings, mut scratch) = (self.mappings.clone(), Vec::new());
         move |record, messages| {
             let (columns, IncomingMessage { topic, partition, offset, .. }) = (record_columns(record), record);
+            if let missed @ 1.. = record.missed {
+                let why = format!(
+                    "{topic}, partition {partition}: Kafka has deleted {missed} unread records before offset {offset}"
+                );
+                channel.count_lost(missed, why);
+            }
             for mapping in mappings.iter().filter(|mapping| mapping.kafka_topic == *topic) {
                 match mapping.build_message(&columns, &mut scratch) {
                     Ok(message) => messages.push(message),
