@@ -11,6 +11,7 @@ pub mod receiver;
 mod replication;
 mod republish;
 mod sharing;
+mod values;
 
 use std::time::{Duration, Instant};
 

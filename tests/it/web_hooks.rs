@@ -304,9 +304,9 @@ fn an_invalid_rule_line_is_an_alarm_until_it_is_corrected() {
 fn bodies_of_the_web_hook_and_of_an_action_that_lose_bytes_are_counted() {
     let mut node = Node::new();
     let (receiver, url) = (Receiver::start(&node, &[]), Receiver::url(&node, "/"));
-    load(node.start(), &url, "message.publish", "");
+    load(node.start(), &url, "message.publish", "web.hook.body.encoding_of_payload_field = plain");
     rest(&node, "POST /resources", json!({"id": "web", "type": "web_hook", "config": {"url": url}}));
-    let action = json!({"name": "data_to_webserver", "params": {"$resource": "web"}});
+    let action = json!({"name": "data_to_webserver", "params": {"$resource": "web", "strict_values": false}});
     rest(&node, "POST /rules", json!({"rawsql": "SELECT payload FROM \"t\"", "actions": [action]}));
     let mut client = node.client("device");
     for payload in [&b"21 \xb0C"[..], "\u{fffd}".as_bytes(), b"end"] {

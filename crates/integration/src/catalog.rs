@@ -1,7 +1,7 @@
 //! All types of resources and actions. A sink has one row in each list.
 
 use crate::component::{ActionType, Behaviour, ResourceType};
-use crate::form::{DIALECT, Field, FieldKind};
+use crate::form::{DIALECT, Field, FieldKind, STRICT};
 use crate::{mqtt_sources, sinks};
 
 #[rustfmt::skip]
@@ -130,6 +130,7 @@ pub const BUFFER: &[Field] = &[
         ["A disabled action discards its results. Waiting records are still sent.", "停用的动作会丢弃结果。等待中的记录仍会发送。"]).default("true").advanced(),
     Field::new(SHARED_ID, FieldKind::Text, ["Shared as", "共享 ID"],
         ["Shares the action under this id. A change applies to all rules that use it.", "以此 ID 共享该动作。修改将作用于所有使用它的规则。"]).advanced(),
+    STRICT,
 ];
 
 /// The parameter with the id of a shared action.
@@ -171,6 +172,7 @@ const REPUBLISH: ActionType = ActionType {
             ["true, false or a placeholder. With true the message starts no rule by its topic, and is not retained.",
              "true、false 或占位符。为 true 时，消息不会按主题触发规则，也不会被保留。"]).default("false").advanced(),
         DIALECT,
+        STRICT,
     ],
     behaviour: Behaviour::Republish,
     ..DO_NOTHING

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog;
-use crate::form::{DIALECT, Params};
+use crate::form::{DIALECT, Params, STRICT};
 
 /// Values that an API stores with a definition, and that have no effect. They hold no secret.
 pub type Annotations = serde_json::Map<String, serde_json::Value>;
@@ -92,7 +92,12 @@ mod dialect_name {
 
 impl Rule {
     pub fn compile_statement(&self) -> Result<Statement, SyntaxError> {
-        Statement::compile_in(self.dialect, &self.rawsql)
+        Statement::compile_in(self.dialect, &self.rawsql).map(|it| if self.is_strict() { it.strict() } else { it })
+    }
+
+    /// False if an action keeps the texts of EMQ X. The statement then keeps them too.
+    pub fn is_strict(&self) -> bool {
+        self.all_actions().all(|action| action.params.is_strict())
     }
 
     /// Gives the dialect of the rule to its own actions that can have one and name none.
@@ -150,7 +155,7 @@ impl Action {
     /// The parameters with defaults, for comparing actions. Headers are left out, as a request may mask their secrets.
     fn comparable_params(&self) -> Option<Params> {
         let mut all = self.params.complete(catalog::all_action_fields(catalog::action_type(&self.name).ok()?)).ok()?;
-        all.0.remove("headers");
+        all.0.retain(|name, _| name != "headers" && name != STRICT.name);
         Some(all)
     }
 

@@ -23,6 +23,7 @@ mod runner;
 mod sample;
 mod sender;
 mod status;
+mod unpublished;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -134,6 +135,7 @@ impl Engine {
     pub fn environment(&self) -> Environment {
         let mut environment = Environment::new(self.node.name(), &self.node.settings().node.data_dir);
         environment.lacks_log = !self.node.has_raft_log();
+        environment.schemas = Arc::clone(&self.memories.schemas.registry());
         environment
     }
 

@@ -3,6 +3,7 @@
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use config::BackEndTls;
 use serde_json::Value;
@@ -66,6 +67,8 @@ pub struct Environment {
     /// True if the node is running, but has no Raft log that can store records.
     pub lacks_log: bool,
     pub data_dir: PathBuf,
+    /// The schemas that a new rule is checked against.
+    pub schemas: Arc<::schemas::Registry>,
     uploads: PathBuf,
 }
 
@@ -76,6 +79,7 @@ impl Environment {
             node: node.to_owned(),
             lacks_log: false,
             data_dir: data_dir.to_owned(),
+            schemas: Arc::default(),
             uploads: data_dir.join(name),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rules::Dialect;
+use rules::{Dialect, Escape, Template};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -21,7 +21,7 @@ pub struct Field {
     /// suggestion.
     pub default: Option<&'static str>,
     pub is_required: bool,
-    /// Marks a field that EMQ X 4.4 does not have. Its default is not stored, and forms show it in a collapsed section.
+    /// Marks a field that EMQ X 4.4 does not have. Answers leave its default out, and forms show it in a collapsed section.
     pub is_advanced: bool,
 }
 
@@ -55,6 +55,12 @@ pub enum FieldKind {
 #[rustfmt::skip]
 pub const DIALECT: Field = Field::new("dialect", FieldKind::Choice(&["classic", "extended"]), ["Dialect", "方言"],
     ["The dialect of the templates. A new action gets that of its rule.", "模板所用的方言。新动作沿用其规则的方言。"]).advanced();
+
+/// The field of an action that keeps made-up texts from its receiver (ADR 0171).
+#[rustfmt::skip]
+pub const STRICT: Field = Field::new("strict_values", FieldKind::Flag, ["Only real values", "仅写入真实值"],
+    ["A missing value is `null` in JSON, and makes a dead letter in any other text. With false it is the text `undefined`, as in EMQ X.",
+     "缺失的值在 JSON 中写为 `null`，在其他文本中则产生死信。设为 false 时与 EMQ X 相同，写为文本 `undefined`。"]).default("true").advanced();
 
 impl Field {
     pub const fn new(name: &'static str, kind: FieldKind, title: Label, description: Label) -> Field {
@@ -155,7 +161,20 @@ impl Params {
         Dialect::from_name(self.text(DIALECT.name)).unwrap_or_default()
     }
 
-    /// Validates the values, and adds the defaults of all fields that are not advanced.
+    pub fn is_strict(&self) -> bool {
+        [STRICT.name, "sql_insert_null"].iter().all(|name| parse_flag(&self.scalar(name)) != Some(false))
+    }
+
+    /// Parses a template of this action.
+    pub fn template(&self, text: &str, escape: Escape) -> Result<Template, String> {
+        self.template_in(Dialect::Classic, text, escape)
+    }
+
+    pub fn template_in(&self, dialect: Dialect, text: &str, escape: Escape) -> Result<Template, String> {
+        Template::new_in(dialect, text, escape).map(|it| if self.is_strict() { it.strict() } else { it })
+    }
+
+    /// Validates the values, and gives them their types. It adds no default, so that a later one reaches stored definitions.
     ///
     /// # Errors
     /// A field is missing or invalid. The error names the first such field.
@@ -167,7 +186,7 @@ impl Params {
             let value = match given {
                 Some(value) => Some(field.check(value)?),
                 None if field.is_required => return Err(format!("{} is missing", field.name)),
-                None => field.default_value().filter(|_| !field.is_advanced),
+                None => None,
             };
             match value {
                 Some(value) => self.0.insert(field.name.into(), value),
@@ -180,8 +199,18 @@ impl Params {
     /// Returns a validated copy in which all defaults are filled in.
     pub fn complete<'a>(&self, fields: impl IntoIterator<Item = &'a Field>) -> Result<Params, String> {
         let mut all = self.clone();
-        fields.into_iter().try_for_each(|field| all.check([&Field { is_advanced: false, ..*field }]))?;
+        fields.into_iter().try_for_each(|field| all.check([field]).map(|()| drop(all.add_defaults([field]))))?;
         Ok(all)
+    }
+
+    /// Adds the defaults of those fields that have no value, and returns their names.
+    pub fn add_defaults<'a>(&mut self, fields: impl IntoIterator<Item = &'a Field>) -> Vec<&'static str> {
+        let add = |field: &Field| {
+            let default = (!self.0.contains_key(field.name)).then(|| field.default_value())??;
+            self.0.insert(field.name.into(), default);
+            Some(field.name)
+        };
+        fields.into_iter().filter_map(add).collect()
     }
 
     pub fn text(&self, name: &str) -> &str {
@@ -296,11 +325,12 @@ mod tests {
     }
 
     #[test]
-    fn values_as_forms_send_them_get_their_types_and_defaults() {
+    fn values_as_forms_send_them_get_their_types_and_no_defaults() {
         let params =
             checked(json!({"url": "u", "pool": " 2", "tls": "true", "wait": "", "method": "put", "x": 1})).unwrap();
-        assert_eq!(json!(params), json!({"url": "u", "pool": 2, "tls": true, "wait": "5s", "method": "PUT", "x": 1}));
-        assert_eq!(params.complete(FIELDS).unwrap().bytes("size"), 1024);
+        assert_eq!(json!(params), json!({"url": "u", "pool": 2, "tls": true, "method": "PUT", "x": 1}));
+        let all = params.complete(FIELDS).unwrap();
+        assert_eq!((all.bytes("size"), all.text("wait")), (1024, "5s"));
     }
 
     #[test]

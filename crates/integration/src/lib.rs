@@ -8,6 +8,7 @@ pub mod bridge;
 pub mod catalog;
 pub mod component;
 pub mod control_topics;
+pub mod defaults;
 pub mod definition;
 pub mod delivery;
 pub mod engine;

@@ -2,6 +2,7 @@
 //!
 //! A warning names parameters and placeholders. It quotes no value, which may be a secret.
 
+mod mistakes;
 mod names;
 mod placeholders;
 #[cfg(test)]
@@ -16,8 +17,9 @@ use crate::definition::{Action, Resource, Rule};
 use crate::form::{Field, FieldKind, Params};
 use crate::former::{self, ParamSupport};
 use crate::sinks::http;
+pub use mistakes::{refuse_resource_mistakes, refuse_rule_mistakes};
 pub(crate) use names::shorten_name;
-pub use names::{MISSPELT, unknown_name_warning};
+pub use names::unknown_name_warning;
 
 /// Maximum number of warnings for one rule or resource.
 const WARNINGS_MAX: usize = 30;

@@ -53,7 +53,7 @@ impl Compiler<'_, '_> {
         let mut scope = Scope::with_event_columns();
         scope.merge(&result);
         let filter = self.compile_filter(query.condition.as_ref(), &mut scope);
-        Program { dialect: self.dialect, filter, each: None, output: self.compile_output(result, 0) }
+        Program { is_strict: false, dialect: self.dialect, filter, each: None, output: self.compile_output(result, 0) }
     }
 
     fn compile_foreach(&mut self, query: &Query, each: &ForeachClauses) -> Program {
@@ -78,6 +78,7 @@ impl Compiler<'_, '_> {
         let incase = self.compile_filter(each.condition.as_ref(), &mut scope);
         let result = if each.fields.is_empty() { scope } else { self.compile_fields(&each.fields, scope).0 };
         Program {
+            is_strict: false,
             dialect: self.dialect,
             filter,
             each: Some((array, incase)),

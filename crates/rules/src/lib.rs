@@ -9,6 +9,7 @@
 
 mod compile;
 mod dates;
+mod decoded;
 mod dialect;
 mod event;
 mod example;

@@ -15,6 +15,8 @@ use crate::value::Value;
 #[derive(Debug)]
 pub(crate) struct Program {
     pub dialect: Dialect,
+    /// See [`crate::Statement::strict`].
+    pub is_strict: bool,
     /// The fields of `SELECT` or `FOREACH`, and the `WHERE` condition.
     pub filter: Filter,
     /// The array of `FOREACH`, and the `INCASE` condition. The current element is put into the next stack slot.

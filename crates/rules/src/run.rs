@@ -36,7 +36,8 @@ pub(crate) fn run<'r>(
     host: &mut dyn Host,
 ) -> Result<Option<Vec<Value<'r>>>, Fault> {
     let budget = Budget::new(input.payload.as_bytes().map_or(0, <[u8]>::len));
-    let mut run = Evaluator { dialect: program.dialect, input, rule_id, host, budget, slots: SmallVec::new() };
+    let (dialect, is_strict) = (program.dialect, program.is_strict);
+    let mut run = Evaluator { dialect, is_strict, input, rule_id, host, budget, slots: SmallVec::new() };
     let clause = if program.each.is_some() { "FOREACH" } else { "SELECT" };
     if !run.eval_filter(&program.filter, clause, "WHERE")? {
         return Ok(None);
@@ -49,6 +50,7 @@ pub(crate) fn run<'r>(
 
 struct Evaluator<'r, 'a, 'h> {
     dialect: Dialect,
+    is_strict: bool,
     input: &'r Input<'a>,
     rule_id: &'r str,
     host: &'h mut dyn Host,
@@ -273,7 +275,8 @@ impl<'r> Evaluator<'r, '_, '_> {
             let right = self.eval_expr(expr)?;
             let has_text = || value.as_bytes().or(right.as_bytes()).is_some();
             value = if self.dialect == Dialect::Extended && *operator == Arithmetic::Add && has_text() {
-                [self.dialect.text(&value), self.dialect.text(&right)].concat().into()
+                let is_known = !self.is_strict || !(value.has_missing() || right.has_missing());
+                is_known.then(|| [self.dialect.text(&value), self.dialect.text(&right)].concat()).into()
             } else {
                 operator.apply(&value, &right)?
             };
@@ -295,6 +298,7 @@ impl<'r> Evaluator<'r, '_, '_> {
             schemas: self.input.schemas,
             pattern,
             dialect: self.dialect,
+            is_strict: self.is_strict,
         })
     }
 

@@ -1,6 +1,9 @@
 //! The SQL of one rule: compiled once, and run for each event.
 
+use schemas::Registry;
+
 use crate::compile::compile;
+use crate::decoded::DecodedFields;
 use crate::dialect::Dialect;
 use crate::event::{Column, EventType, source_name};
 use crate::example::Example;
@@ -25,6 +28,7 @@ pub struct Statement {
     warnings: Vec<String>,
     missing_features: Vec<String>,
     schemas: Vec<(String, Option<String>)>,
+    decoded: DecodedFields,
     selection: Selection,
     program: Program,
 }
@@ -46,8 +50,27 @@ impl Statement {
         let functions = warnings.unknown_functions.iter().map(|name| format!("there is no function `{name}`"));
         let events = topics.iter().filter(|it| is_unknown_event(it)).map(|it| format!("there is no event \"{it}\""));
         let missing_features = functions.chain(events).collect();
-        let schemas = std::mem::take(&mut warnings.schemas);
-        Ok(Statement { topics, warnings: warnings.into_texts(), missing_features, schemas, selection, program })
+        let (schemas, decoded) = (std::mem::take(&mut warnings.schemas), std::mem::take(&mut warnings.decoded));
+        Ok(Statement {
+            topics,
+            warnings: warnings.into_texts(),
+            missing_features,
+            schemas,
+            decoded,
+            selection,
+            program,
+        })
+    }
+
+    /// Makes the statement write no made-up text: a text that is made from a missing value is missing, and JSON has `null`.
+    pub fn strict(mut self) -> Statement {
+        self.program.is_strict = true;
+        self
+    }
+
+    /// Warns of each field that the statement or one of these placeholders reads, and that its schema lacks.
+    pub fn schema_warnings(&self, registry: &Registry, placeholders: &[String]) -> Vec<String> {
+        self.decoded.warnings(registry, placeholders)
     }
 
     pub fn dialect(&self) -> Dialect {
@@ -116,8 +139,9 @@ impl Statement {
         let mut input = Input::new(&example);
         (input.example, input.schemas) = (Some(&example.columns), &schemas);
         let results = run(&self.program, &input, "test_rule", host)?;
-        Ok(results.map(|results| {
+        Ok(results.map(|mut results| {
             let found = inspect(&example.columns, &results);
+            results.iter_mut().filter(|_| self.program.is_strict).for_each(Value::replace_missing);
             let is_list = self.program.each.is_some();
             (if is_list { Value::Array(results).to_json() } else { results[0].to_json() }, found)
         }))

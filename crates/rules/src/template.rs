@@ -13,6 +13,7 @@ use crate::json::{self, Json, Tape};
 use crate::path::{self, PathSegment};
 use crate::value::Value;
 use crate::value::print::{append_formatted, write_escaped, write_quoted};
+use crate::value::strict::for_json;
 
 /// HTTP headers that control the routing or the framing of a request. A template must not set them.
 const FRAMING_HEADERS: [&str; 10] = [
@@ -62,6 +63,8 @@ pub struct Template {
     dialect: Dialect,
     /// Whether a missing value is written as an empty text.
     hides_missing: bool,
+    /// See [`Template::strict`].
+    is_strict: bool,
     /// Whether the constant text of a topic has the prefix of tenants.
     names_tenant: bool,
     /// The number of placeholders before the end of that tenant's name. A `/` in one of them would displace the name.
@@ -72,6 +75,7 @@ pub struct Template {
 struct Placeholder {
     /// The constant text between the previous placeholder and this placeholder.
     before: String,
+    name: String,
     path: Vec<PathSegment<'static>>,
     encoding: Encoding,
 }
@@ -82,6 +86,8 @@ enum Encoding {
     /// Percent-encoding. Letters, digits and the given characters are not encoded.
     Percent(&'static [u8]),
     InJsonString,
+    /// The placeholder is a whole JSON string, and writes the quotes itself.
+    JsonString,
     JsonKey,
     JsonValue,
     /// The placeholder is a part of a JSON number, as in `${seconds}000`.
@@ -119,7 +125,7 @@ impl Template {
                 Dialect::Extended if name.is_empty() => Vec::new(),
                 Dialect::Extended => PathSegment::from_dotted_keys(name.replace('\'', "").as_bytes()).collect(),
             };
-            placeholders.push(Placeholder { before: std::mem::take(&mut pending), path, encoding });
+            placeholders.push(Placeholder { before: std::mem::take(&mut pending), name: name.into(), path, encoding });
         }
         let mut template = Template {
             placeholders,
@@ -129,6 +135,7 @@ impl Template {
             is_whole_result: escape == Escape::Body && text.is_empty(),
             dialect,
             hides_missing: false,
+            is_strict: false,
             names_tenant: false,
             single_levels: 0,
         };
@@ -155,6 +162,23 @@ impl Template {
     /// Makes the template write an empty text for a missing value, in place of `undefined`.
     pub fn hiding_missing_values(self) -> Template {
         Template { hides_missing: true, ..self }
+    }
+
+    /// Makes the template write no made-up text. A missing value is `null` in JSON. Anywhere else it is an error, and so are
+    /// bytes that JSON cannot carry. Decimals and arrays are written as in JSON.
+    pub fn strict(mut self) -> Template {
+        for index in 0..self.placeholders.len() {
+            let (earlier, later) = self.placeholders.split_at_mut(index + 1);
+            let (own, after) = (&mut earlier[index], later.first_mut().map_or(&mut self.end, |next| &mut next.before));
+            let opens = own.before.ends_with('"') && !own.before.ends_with("\\\"");
+            let closes = after.strip_prefix('"').is_some_and(|rest| !rest.trim_start().starts_with(':'));
+            if own.encoding == Encoding::InJsonString && opens && closes {
+                own.before.pop();
+                after.remove(0);
+                own.encoding = Encoding::JsonString;
+            }
+        }
+        Template { is_strict: true, ..self }
     }
 
     /// Returns the names of the placeholders in a text.
@@ -193,6 +217,7 @@ impl Template {
     }
 
     /// Renders the template for the result of a rule, and appends the text to `out`. An error leaves `out` unchanged.
+    /// The result `Value::Missing` gives a sample, with a word for each placeholder.
     #[inline]
     pub fn render(&self, result: &Value, out: &mut Vec<u8>) -> Result<(), String> {
         self.render_for(None, result, out)
@@ -201,7 +226,9 @@ impl Template {
     /// Like [`Template::render`], for an event of the tenant `owner`. A value may give a topic the prefix of that tenant.
     pub fn render_for(&self, owner: Option<&str>, result: &Value, out: &mut Vec<u8>) -> Result<(), String> {
         if self.placeholders.is_empty() {
-            if self.is_whole_result {
+            if self.is_whole_result && self.is_strict {
+                for_json(Cow::Borrowed(result)).map_err(|fault| fault.to_string())?.write_json(out);
+            } else if self.is_whole_result {
                 result.write_json(out);
             } else {
                 out.extend_from_slice(self.end.as_bytes());
@@ -218,7 +245,11 @@ impl Template {
         match &self.placeholders[..] {
             [] => Ok(Value::Text(self.end.as_bytes().into())),
             [only] if only.before.is_empty() && self.end.is_empty() => {
-                path::get(result, &only.path, &mut Budget::new(0)).map_err(|fault| fault.to_string())
+                let mut value = path::get(result, &only.path, &mut Budget::new(0)).map_err(|it| it.to_string())?;
+                if self.is_strict && value != Value::Missing {
+                    value.replace_missing();
+                }
+                Ok(value)
             }
             _ => {
                 let mut text = Vec::new();
@@ -233,6 +264,9 @@ impl Template {
             out.extend_from_slice(placeholder.before.as_bytes());
             let at = out.len();
             match &*value? {
+                value if self.is_strict && !matches!(result, Value::Missing) => {
+                    placeholder.write_strictly(value, out)?
+                }
                 Value::Missing if self.hides_missing => placeholder.encoding.write(&"".into(), out),
                 number @ Value::Float(_) if self.dialect == Dialect::Extended => {
                     placeholder.encoding.write(&Value::Text(self.dialect.text(number)), out);
@@ -264,15 +298,19 @@ impl Template {
         let mut budget = Budget::new(0);
         // Consecutive placeholders that read the same JSON text, usually the payload, share one scan of it.
         let (mut tape, mut scanned, mut is_json) = (Tape::default(), &[][..], false);
-        self.placeholders.iter().map(move |placeholder| match path::descend(result, &placeholder.path) {
+        let values = self.placeholders.iter().map(move |placeholder| match path::descend(result, &placeholder.path) {
             (Value::Text(text), rest @ [_, ..]) => {
                 if !std::ptr::eq(scanned, &**text) {
                     (scanned, is_json) = (text, path::scan_json(&mut tape, text, &mut budget)?);
                 }
                 let value = is_json.then(|| path::get_in_json(Json::root(text, &tape), rest, &mut budget));
-                Ok(Cow::Owned(value.transpose()?.into()))
+                Ok::<Cow<'v, Value<'v>>, Fault>(Cow::Owned(value.transpose()?.into()))
             }
             (value, _) => Ok(Cow::Borrowed(value)),
+        });
+        values.map(|value| match value {
+            Ok(value) if self.is_strict && matches!(*value, Value::Array(_) | Value::Object(_)) => for_json(value),
+            other => other,
         })
     }
 
@@ -353,6 +391,24 @@ impl Template {
     }
 }
 
+impl Placeholder {
+    fn write_strictly(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), Fault> {
+        match (self.encoding, value) {
+            (Encoding::JsonValue | Encoding::JsonString, Value::Missing | Value::Null) => Value::Null.write_json(out),
+            (_, Value::Missing) => {
+                return Err(Fault::new(format!("${{{}}} has no value: give it one with coalesce", self.name)));
+            }
+            (encoding, Value::Float(_) | Value::Array(_)) if encoding != Encoding::JsonValue => {
+                encoding.write(&value.to_json().into(), out);
+            }
+            (Encoding::JsonValue, Value::Float(_) | Value::Array(_) | Value::Object(_)) => value.write_json(out),
+            (Encoding::Plain | Encoding::Percent(_), _) => self.encoding.write(value, out),
+            (encoding, _) => value.check_utf8().map(|()| encoding.write(value, out))?,
+        }
+        Ok(())
+    }
+}
+
 impl Encoding {
     fn write(self, value: &Value, out: &mut Vec<u8>) {
         match (self, value) {
@@ -362,7 +418,7 @@ impl Encoding {
             (Encoding::JsonKey, Value::Text(text)) if text.starts_with(b"\"") && json::is_valid(text) => {
                 out.extend_from_slice(text)
             }
-            (Encoding::JsonKey, _) => write_quoted(&value.to_text(), out),
+            (Encoding::JsonKey | Encoding::JsonString, _) => write_quoted(&value.to_text(), out),
             (Encoding::JsonValue, Value::Text(text)) if json::is_valid(text) => out.extend_from_slice(text),
             (Encoding::JsonValue, _) => value.write_json(out),
             // Other punctuation is percent-encoded. That makes the JSON invalid, so `check_rendered` refuses the text.

@@ -7,6 +7,7 @@ mod language;
 mod limits;
 mod payloads;
 mod reference;
+mod strict;
 mod templates;
 
 use host::TestHost;

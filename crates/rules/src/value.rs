@@ -4,6 +4,7 @@ mod encoding;
 pub(crate) mod number;
 mod order;
 pub(crate) mod print;
+pub(crate) mod strict;
 
 use std::borrow::Cow;
 
@@ -20,7 +21,7 @@ pub(crate) const VALUE_BYTES: usize = size_of::<Value>();
 /// A value of the rule language: a column, a result, or a part of either. `==` is strict: 1 differs from 1.0.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Value<'a> {
-    /// The value of a column or key that does not exist. JSON shows it as the text `undefined`.
+    /// The value of a column or key that does not exist. Only lenient templates show it as the text `undefined`.
     #[default]
     Missing,
     Null,

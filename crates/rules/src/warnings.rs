@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::decoded::DecodedFields;
 use crate::event::{Column, EventType};
 use crate::operator::Comparison;
 use crate::path::PathSegment;
@@ -17,6 +18,7 @@ pub(crate) struct Warnings<'s> {
     pub unknown_functions: BTreeSet<String>,
     /// See [`crate::Statement::schemas`].
     pub schemas: Vec<(String, Option<String>)>,
+    pub decoded: DecodedFields,
 }
 
 impl<'s> Warnings<'s> {
@@ -28,7 +30,13 @@ impl<'s> Warnings<'s> {
             .chain(["metadata", Column::ClientAttrs.name(), Column::Tenant.name()])
             .map(|name| (name, Origin::Other));
         let mut lint = Linter {
-            warnings: Warnings { sql, found: Vec::new(), unknown_functions: BTreeSet::new(), schemas: Vec::new() },
+            warnings: Warnings {
+                sql,
+                found: Vec::new(),
+                unknown_functions: BTreeSet::new(),
+                schemas: Vec::new(),
+                decoded: DecodedFields::default(),
+            },
             names: names.collect(),
             checks_numbers: false,
             null_traps: Vec::new(),
@@ -102,6 +110,7 @@ impl<'s> Linter<'s> {
             self.check_node(node);
             if let Some(alias) = alias {
                 self.names.insert(alias.name, self.origin(node));
+                self.warnings.decoded.define(alias, node);
             } else if node.path().is_none() && node.constant().and_then(Value::as_bytes).is_none() {
                 self.warnings.add(node.at, "this field gets a made-up name; name it with AS");
             }
@@ -172,6 +181,7 @@ impl<'s> Linter<'s> {
         if !self.names.contains_key(path.name) {
             self.warnings.add(at, unknown_name_warning(path.name, self.warnings.sql.split_at(at)));
         }
+        self.warnings.decoded.read(path);
         for segment in &path.segments {
             match segment {
                 Segment::Fixed(PathSegment::Front | PathSegment::Back) => {

@@ -17,7 +17,9 @@ async function complete(typed, text, key = "Enter") {
 
 await step("the editor completes names, shows what an action would send, and keeps an unsaved rule", async () => {
   // No server has this port of the first node.
-  await send("POST", "resources", { id: "db", type: "backend_pgsql", config: { server: `127.0.0.1:${a.port + 8}`, database: "d", username: "u", pool_sise: 2 } });
+  // Only an import takes an unknown parameter.
+  const config = { server: `127.0.0.1:${a.port + 8}`, database: "d", username: "u", pool_sise: 2 };
+  await send("POST", "data/import", { version: "4.4", resources: [{ id: "db", type: "backend_pgsql", config }] });
   await open("rules/resources");
   await click("Change", row("pool_sise"));
   await dialog.getByText("did you mean").waitFor();
@@ -38,7 +40,6 @@ await step("the editor completes names, shows what an action would send, and kee
   await has("payload", payload);
 
   await group("Add an action").locator("[value=data_to_pgsql]").click();
-  await has("sql_insert_null", "true");
   await fill({ resource: ["db"], action_id: "store", id: "ovens", sql: "INSERT INTO t VALUES (" }, page);
   assert.deepEqual(await group("Insert a placeholder").locator("button").allInnerTexts(), ["${clientid}", "${t}", "${celsius}", "${record_id}"]);
   await click("${t}");
@@ -63,7 +64,7 @@ await step("the editor completes names, shows what an action would send, and kee
   await click("Save");
   await heading("ovens").waitFor();
   const [{ id, params }] = (await get("rules/ovens")).actions;
-  assert.deepEqual([id, params.sql, params.sql_insert_null], ["store", "INSERT INTO t VALUES (${t}, ${celsius}, ${clientid})", true]);
+  assert.deepEqual([id, params.sql], ["store", "INSERT INTO t VALUES (${t}, ${celsius}, ${clientid})"]);
 });
 
 await step("the error of a rule has a time, and its badge goes with the cause", async () => {

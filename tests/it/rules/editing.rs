@@ -151,9 +151,13 @@ fn a_broker_that_refuses_the_login_is_not_unreachable() {
     let (node, mut closed) = (started(), Node::new());
     closed.set("allow_anonymous", "false");
     closed.start();
-    let config = json!({"address": closed.mqtt().to_string(), "username": "joe", "password": "wrong",
-        "subscription_opts": [{"topic": "t"}], "topics": "t", "name": "plant"});
-    for kind in ["bridge_mqtt", "mqtt_subscriber", "cluster_link"] {
+    for (kind, mut config) in [
+        ("bridge_mqtt", json!({})),
+        ("mqtt_subscriber", json!({"subscription_opts": [{"topic": "t"}]})),
+        ("cluster_link", json!({"topics": "t", "name": "plant"})),
+    ] {
+        config["address"] = closed.mqtt().to_string().into();
+        (config["username"], config["password"]) = ("joe".into(), "wrong".into());
         data(&node, "POST resources", json!({"id": kind, "type": kind, "config": config}));
         becomes(json!("login_refused"), || get(&node, &format!("resource_status/{kind}"))["fault"].take());
         becomes(json!(format!("Resource {kind}({kind}) refuses the login")), || {

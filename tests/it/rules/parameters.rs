@@ -34,9 +34,10 @@ fn answers_and_commands_name_input_without_an_effect() {
     let resource = json!({"id": "web", "type": "web_hook", "config": config, "descripton": "x"});
     let expected = ["`description`?", "`headers`?"];
     has(&api(&node, "POST resources?test=true", resource.clone())["warnings"], &expected);
-    has(&data(&node, "POST resources", resource.clone())["warnings"], &expected);
-    has(&api(&node, "PUT resources/web", resource)["warnings"], &expected);
-    has(&get(&node, "resources/web")["warnings"], &["`headers`?"]);
+    assert_eq!(api(&node, "POST resources", resource.clone())["code"], 400);
+    let plain = json!({"id": "web", "type": "web_hook", "config": {"url": web.url}, "descripton": "x"});
+    has(&data(&node, "POST resources", plain)["warnings"], &expected[..1]);
+    assert!(api(&node, "PUT resources/web", resource)["message"].to_string().contains("`headers`?"));
     let refused = api(&node, "POST resources", json!({"type": "web_hook", "config": {"urll": web.url}}));
     has(&refused["warnings"], &["`url`?"]);
 
@@ -47,8 +48,12 @@ fn answers_and_commands_name_input_without_an_effect() {
     let expected =
         ["action 1 (data_to_webserver): `delivey`", "action 1.1 (republish): payload_tmpl: `${payload}`", "`enabled`?"];
     has(&api(&node, "POST rules?test=true", rule.clone())["warnings"], &expected);
-    has(&data(&node, "POST rules", rule)["warnings"], &expected);
-    has(&data(&node, "PUT rules/r", get(&node, "rules/r"))["warnings"], &expected[..2]);
+    assert!(api(&node, "POST rules", rule)["message"].to_string().contains(expected[0]));
+    has(
+        &data(&node, "POST rules", json!({"id": "r", "rawsql": "SELECT topic FROM t", "actions": [], "enable": false}))
+            ["warnings"],
+        &expected[2..],
+    );
 
     let (config, actions) = (config.to_string(), actions.to_string());
     for (words, name) in [
@@ -57,13 +62,11 @@ fn answers_and_commands_name_input_without_an_effect() {
         (["resources", "update", "web", "-c", &config], "heders"),
         (["rules", "update", "r", "-a", &actions], "delivey"),
     ] {
-        let said = node.ctl(&words);
-        assert!(
-            !said.ok().contains(name) && said.err.starts_with("Warning: ") && said.err.contains(name),
-            "{}",
-            said.err
-        );
+        node.ctl(&words).has(name).fails();
     }
+    let said =
+        node.ctl(&["resources", "update", "web", "-c", &json!({"url": web.url, "connect_timeout": 120}).to_string()]);
+    assert!(!said.ok().contains("unit") && said.err.starts_with("Warning: "), "{}", said.err);
 }
 
 #[test]

@@ -37,7 +37,7 @@ fn a_failed_action_runs_its_fallbacks_and_may_stop_the_others() {
     let node = started();
     let mut first = republish_to("out/${to}");
     first["fallbacks"] = json!([republish_to("out/fallback")]);
-    let sql = "SELECT payload.to AS to FROM t WHERE to != 'nobody'";
+    let sql = "SELECT payload, payload.to AS to FROM t WHERE to != 'nobody'";
     data(&node, "POST rules", json!({"id": "r", "rawsql": sql, "actions": [first, republish_to("out/second")]}));
     let mut client = node.client("c");
     client.subscribe("out/#", 1);
@@ -116,6 +116,7 @@ fn values_are_kept_for_the_connection_and_for_the_node() {
     let sql = "SELECT proc_dict_get('k') AS own, kv_store_get('k') AS any, proc_dict_put('k', payload) AS a, kv_store_put('k', payload) AS b FROM t";
     let mut action = republish_to("out");
     action["params"]["payload_tmpl"] = json!("${own} ${any}");
+    action["params"]["strict_values"] = false.into();
     data(&node, "POST rules", json!({"rawsql": sql, "actions": [action]}));
     let mut subscriber = node.client("subscriber");
     subscriber.subscribe("out", 1);

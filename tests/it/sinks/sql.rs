@@ -43,7 +43,7 @@ impl<'a> Resource<'a> {
     }
 
     fn selecting(&self, select: &str, id: &str, sql: &str) {
-        let params = json!({"$resource": self.id, "sql": sql, "sql_insert_null": true, "batch_size": 1_000});
+        let params = json!({"$resource": self.id, "sql": sql, "batch_size": 1_000});
         let actions = json!([{"name": self.action, "params": params}]);
         data(
             self.node,

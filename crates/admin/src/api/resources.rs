@@ -86,7 +86,8 @@ enum ResourceHealth {
 impl ResourceView {
     fn new(resource: Resource, status: Option<ResourceHealth>) -> ResourceView {
         let warnings = warnings::for_resource(&resource);
-        let Resource { id, type_name, config, description, disabled, .. } = secrets::mask_resource_secrets(resource);
+        let resource = secrets::mask_resource_secrets(resource);
+        let (config, Resource { id, type_name, description, disabled, .. }) = (resource.shown_config(), resource);
         ResourceView { id, r#type: type_name, config, description, enabled: !disabled, status, warnings }
     }
 }
@@ -176,7 +177,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::ok()
 }
 
-/// Applies the request's fields, the stored secrets and the defaults to a resource, and validates it. Also returns warnings.
+/// Applies the request's fields and the stored secrets to a resource, and validates it. Also returns warnings.
 fn build_checked_resource(
     admin: &Admin,
     tables: &Tables,
@@ -187,7 +188,11 @@ fn build_checked_resource(
     let mut resource = fields.apply_to_resource(resource).map_err(Refusal::bad_arguments)?;
     tables.expand_resource(&mut resource);
     secrets::restore_resource_secrets(&mut resource, stored).map_err(Refusal::bad_arguments)?;
+    if let Some(stored) = stored {
+        resource.config.remove_shown_defaults(&stored.config, &stored.shown_config());
+    }
     let outcome = check_resource(&mut resource, &admin.integration.engine.environment());
+    let outcome = outcome.and_then(|()| warnings::refuse_resource_mistakes(&resource, stored));
     let warnings = [fields.unknown_resource_warnings(), warnings::for_resource(&resource)].concat();
     outcome.map_err(|why| Refusal::bad_arguments(why).with_warnings(&warnings))?;
     Ok((resource, warnings))

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use integration::definition::{OnActionFailed, Rule};
+use integration::definition::{OnActionFailed, Rule, for_each_action_mut};
 use integration::engine::{self, InvalidRule, RuleStatus};
+use integration::warnings::refuse_rule_mistakes;
 use node::NodeEvent;
 use platform::Clock;
 use rules::{Dialect, Statement};
@@ -188,7 +189,7 @@ pub(crate) async fn delete_removed_action_buffers(admin: &Admin, id: &str) -> Re
     admin.integration.engine.delete_buffers(id, kept).await.map_err(Refusal::no_quorum)
 }
 
-/// Checks a rule, and writes it with the ids and defaults of its actions.
+/// Checks a rule, and writes it with the ids of its actions.
 async fn check_and_save_rule(admin: &Admin, tables: &Tables, mut rule: Rule) -> Result<Rule> {
     let earlier = tables.rules.by_id.get(&rule.id);
     tables.expand_rule(&mut rule);
@@ -207,19 +208,23 @@ async fn check_and_save_rule(admin: &Admin, tables: &Tables, mut rule: Rule) -> 
         }
     }
     secrets::restore_rule_secrets(&mut rule, earlier).map_err(Refusal::bad_arguments)?;
+    let (resources, environment) = (tables.resources.used_by(&rule), admin.integration.engine.environment());
+    for_each_action_mut(&mut rule.actions, &mut |new| {
+        if let Some(old) = earlier.into_iter().flat_map(Rule::all_actions).find(|old| old.id == new.id) {
+            new.params.remove_shown_defaults(&old.params, &old.shown_params(&resources));
+        }
+    });
     // Skips the check for an unchanged, disabled rule, so that a rule whose resource is gone can still be disabled.
     if rule.enabled || earlier.is_none_or(|old| (&old.rawsql, &old.actions) != (&rule.rawsql, &rule.actions)) {
-        let resources = tables.resources.used_by(&rule);
-        engine::check_rule(&mut rule, &resources, &admin.integration.engine.environment()).map_err(
-            |why| match why {
-                InvalidRule::Syntax(error) => trial::syntax_error(error),
-                other => {
-                    let statement = rule.compile_statement();
-                    let warnings = statement.map(|it| view::rule_warnings(&it, &rule.actions, &resources));
-                    Refusal::bad_arguments(other).with_warnings(&warnings.unwrap_or_default())
-                }
-            },
-        )?;
+        engine::check_rule(&mut rule, &resources, &environment).map_err(|why| match why {
+            InvalidRule::Syntax(error) => trial::syntax_error(error),
+            other => {
+                let statement = rule.compile_statement();
+                let warnings = statement.map(|it| view::rule_warnings(&it, &rule.actions, &resources));
+                Refusal::bad_arguments(other).with_warnings(&warnings.unwrap_or_default())
+            }
+        })?;
+        refuse_rule_mistakes(&rule, earlier, &resources, &environment).map_err(Refusal::bad_arguments)?;
     }
     let mut draft = Draft::new(tables);
     draft.put_rule_with_its_actions(rule.clone()).map_err(Refusal::bad_arguments)?;

@@ -173,7 +173,10 @@ async fn plan_sections(admin: &Admin, manifest: Manifest, request: &Request, pla
     let of_node = if node.settings().rule_engine.is_extended { Dialect::Extended } else { Dialect::Classic };
     let dialect =
         manifest.settings.get("rule_engine.dialect").and_then(|name| Dialect::from_name(name)).unwrap_or(of_node);
-    let (tables, environment) = (admin.rules.lock().await?.clone(), admin.integration.engine.environment());
+    let entries = manifest.schemas;
+    let compiled = run_blocking(move || schemas::compile(entries)).await?;
+    let (tables, mut environment) = (admin.rules.lock().await?.clone(), admin.integration.engine.environment());
+    std::sync::Arc::make_mut(&mut environment.schemas).0.extend(compiled.iter().flatten().cloned());
     let rules = sections::rules::Planner::new(&tables, &environment, Some(dialect));
     let rules = rules.plan(&manifest.resources, &manifest.rules, plan);
     let is_kept = |id: &str| !plan.report.changes.iter().any(|it| it.section == Section::Rules && it.name == id);
@@ -181,8 +184,7 @@ async fn plan_sections(admin: &Admin, manifest: Manifest, request: &Request, pla
     let changed = manifest.rules.iter().enumerate().filter(|(_, it)| !is_kept(&it.id));
     let changed = changed.map(|(at, it)| RuleText { id: &it.id, sql: &it.rawsql, dialect, changed_at: Some(at) });
     let texts = Vec::from_iter(kept.chain(changed));
-    let entries = manifest.schemas;
-    let checked = schemas::check(run_blocking(move || schemas::compile(entries)).await?, plan);
+    let checked = schemas::check(compiled, plan);
     let schemas = schemas::plan(node, checked, &texts, plan);
     Ok(Writes { tenants, settings, rules, declared, schemas, acl, bans, users, accounts })
 }

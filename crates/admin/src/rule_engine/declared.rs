@@ -14,10 +14,12 @@ use std::sync::Arc;
 
 use config::Settings;
 use integration::catalog;
+use integration::defaults::HasParams;
 use integration::definition::{Action, Resource, Rule, SharedAction};
 use integration::engine::{check_resource, check_rule, check_shared_action};
 use integration::environment::Environment;
 use integration::sharing::Definitions;
+use integration::warnings::{refuse_resource_mistakes, refuse_rule_mistakes};
 use node::{Node, NodeEvent, RecordKind, RecordMap};
 use platform::Clock;
 use serde_json::{Value, json};
@@ -245,6 +247,9 @@ impl Declaration {
                 draft.tables.expand_resource(resource);
                 resource.config.check(catalog::resource_type(&resource.type_name)?.fields)?;
                 let is_changed = before.resources.by_id.get(&resource.id).is_some_and(|it| it != resource);
+                if is_strict {
+                    refuse_resource_mistakes(resource, before.resources.by_id.get(&resource.id))?;
+                }
                 if is_strict && is_changed { check_resource(&mut resource.clone(), environment) } else { Ok(()) }
             });
         }
@@ -252,6 +257,9 @@ impl Declaration {
             pass.take(action, |action, draft, now| {
                 let earlier = draft.tables.shared_actions.by_id.get(&action.id).map(|it| it.created_at);
                 action.created_at = creation_time(action.created_at, earlier, now);
+                if !is_strict {
+                    action.keep_former_texts();
+                }
                 let resource = draft.tables.resources.by_id.get(action.resource()).cloned();
                 check_shared_action(action, resource.as_slice(), environment)
             });
@@ -261,6 +269,9 @@ impl Declaration {
             pass.take(rule, |rule, draft, now| {
                 let earlier = draft.tables.rules.by_id.get(&rule.id);
                 rule.created_at = creation_time(rule.created_at, earlier.map(|it| it.created_at), now);
+                if !is_strict {
+                    rule.keep_former_texts();
+                }
                 draft.tables.expand_rule(rule);
                 assign_ids(rule, earlier);
                 let resources = draft.tables.resources.used_by(rule);
@@ -272,6 +283,9 @@ impl Declaration {
                     );
                     why.to_string()
                 })?;
+                if is_strict {
+                    refuse_rule_mistakes(rule, earlier, &resources, environment)?;
+                }
                 let mistake =
                     earlier.filter(|it| is_strict && *it != rule).and_then(|_| find_mistake(rule, statement.topics()));
                 statement.missing_features().first().cloned().or(mistake).map_or(Ok(()), Err)

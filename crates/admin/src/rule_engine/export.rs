@@ -10,6 +10,9 @@ use serde_json::{Value, json};
 use super::fields::Fields;
 use super::store::{KINDS, Tables};
 
+/// The key that marks the rows of this release. The actions of other rows keep the texts of EMQ X.
+pub const STRICT_ROW: &str = "strict_by_default";
+
 pub fn rows(snapshot: &RecordSnapshot) -> RuleRows {
     let mut tables = Tables::default();
     tables.update(KINDS.map(|kind| snapshot.records(kind)));
@@ -23,7 +26,11 @@ pub fn rows(snapshot: &RecordSnapshot) -> RuleRows {
         shared_actions: tables.shared_actions.all(),
         rules: Vec::new(),
     };
-    RuleRows { rules: tables.rules.by_id.values().map(rule_row).collect(), resources: others.resource_rows() }
+    let mut rows =
+        RuleRows { rules: tables.rules.by_id.values().map(rule_row).collect(), resources: others.resource_rows() };
+    let with_actions = rows.resources.iter_mut().filter(|row| row["shared_actions"].is_array());
+    rows.rules.iter_mut().chain(with_actions).for_each(|row| row[STRICT_ROW] = true.into());
+    rows
 }
 
 fn action_rows(actions: &[Action]) -> Value {

@@ -6,17 +6,19 @@ use std::path::{Path, PathBuf};
 use config::Settings;
 use emqx4::{ImportedData, Record, RuleRows, lenient};
 use integration::catalog;
+use integration::defaults::HasParams;
 use integration::definition::{Resource, Rule, for_each_action_mut};
 use integration::engine::{check_resource, check_rule, check_shared_action};
 use integration::environment::Environment;
-use integration::form::{FieldKind, Params};
+use integration::form::{FieldKind, Params, STRICT};
+use integration::sinks::sql::INSERT_NULL;
 use integration::warnings;
 use node::Node;
 use platform::Clock;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::export::{read_resource, read_rule, read_shared_actions};
+use super::export::{STRICT_ROW, read_resource, read_rule, read_shared_actions};
 use super::records::{Definition, DefinitionTable, encode};
 use super::store::{KINDS, Tables};
 
@@ -73,6 +75,9 @@ impl RuleImport {
             Vec::new()
         });
         for mut action in actions {
+            if resource[STRICT_ROW] != true {
+                action.keep_former_texts();
+            }
             let (row, used) = (json!(action), self.known.resources.by_id.get(action.resource()).cloned());
             let checked = check_shared_action(&mut action, used.as_slice(), &self.environment).map(|()| action);
             add_record_or_error(data, "shared actions", &row, checked, &mut self.known.shared_actions);
@@ -96,6 +101,9 @@ impl RuleImport {
 
     fn read_checked_rule(&self, row: &Value) -> Result<Rule, String> {
         let mut rule = read_rule(row, self.now)?;
+        if row[STRICT_ROW] != true {
+            rule.keep_former_texts();
+        }
         self.known.expand_rule(&mut rule);
         let earlier = self.known.rules.by_id.get(&rule.id);
         assign_ids(&mut rule, earlier);
@@ -148,7 +156,7 @@ pub(crate) fn assign_ids(rule: &mut Rule, earlier: Option<&Rule>) {
 
 /// Assigns the ids of a rule's actions. An id of the earlier rule is kept only for the same action type, because the records
 /// in its buffer were made for that type. An id that the request newly names is used only if the action inherits no id, so
-/// that no buffered records are dropped.
+/// that no buffered records are dropped. An action that keeps the texts of EMQ X does so until a change says otherwise.
 pub(crate) fn inherit_action_ids(rule: &mut Rule, earlier: Option<&Rule>) {
     let (mut taken, mut wanted) = (BTreeSet::new(), Vec::new());
     for_each_action_mut(&mut rule.actions, &mut |new| {
@@ -163,6 +171,13 @@ pub(crate) fn inherit_action_ids(rule: &mut Rule, earlier: Option<&Rule>) {
     let mut used: BTreeSet<_> = earlier.into_iter().flat_map(Rule::all_actions).map(|old| old.id.clone()).collect();
     let mut wanted = wanted.into_iter();
     for_each_action_mut(&mut rule.actions, &mut |new| {
+        let old = earlier.into_iter().flat_map(Rule::all_actions).find(|old| old.id == new.id);
+        if let Some(old) = old.filter(|old| old.params.scalar(STRICT.name) == "false")
+            && !new.params.0.contains_key(STRICT.name)
+        {
+            let kept = [STRICT.name, INSERT_NULL.name].map(|name| old.params.0.get_key_value(name));
+            kept.into_iter().flatten().for_each(|(name, value)| _ = new.params.0.entry(name).or_insert(value.clone()));
+        }
         if let Some(id) = wanted.next().flatten()
             && !used.contains(&new.id)
             && used.insert(id.clone())

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use integration::defaults::HasParams;
 use integration::definition::{Resource, Rule, SharedAction};
 use node::{RecordKind, RecordMap};
 use serde::Serialize;
@@ -12,10 +13,12 @@ use sha2::{Digest, Sha256};
 
 /// The version of the stored format. Version 1 is a subset of it. A node ignores a record with a later version.
 const FORMAT: u64 = 2;
+/// The parameters that a node of 0.6 gives another default. A record has ours, and lists them in `implied`.
+const SPELT_OUT: [&str; 2] = ["verify", "sql_insert_null"];
 const ID_BYTES_MAX: usize = 256;
 
 /// A rule, a resource or a shared action.
-pub trait Definition: Clone + Serialize + DeserializeOwned {
+pub trait Definition: Clone + Serialize + DeserializeOwned + HasParams {
     const KIND: RecordKind;
     const COUNT_MAX: usize;
     /// Maximum JSON size of one rule or resource, in bytes.
@@ -80,8 +83,13 @@ pub fn encode<T: Definition>(definition: &T, others: usize) -> Result<Value, Str
     }
     let mut stored = definition.clone();
     stored.prepare_for_storing();
+    let mut implied = Vec::new();
+    stored.for_each_params(&mut |params, fields| {
+        implied.push(params.add_defaults(fields.iter().filter(|field| SPELT_OUT.contains(&field.name))));
+    });
     let mut record = json!(stored);
     record["format"] = FORMAT.into();
+    record["implied"] = json!(implied);
     if record.to_string().len() > T::BYTES_MAX {
         return Err(format!("a {kind} has at most {} KB", T::BYTES_MAX >> 10));
     }
@@ -94,9 +102,16 @@ pub fn encode<T: Definition>(definition: &T, others: usize) -> Result<Value, Str
 
 pub fn decode<T: Definition>(record: &[u8]) -> Option<T> {
     let record: Value = serde_json::from_slice(record).ok()?;
-    T::deserialize(&record)
-        .ok()
-        .filter(|_| record["format"].as_u64().is_some_and(|format| (1..=FORMAT).contains(&format)))
+    record["format"].as_u64().filter(|format| (1..=FORMAT).contains(format))?;
+    let mut definition = T::deserialize(&record).ok()?;
+    match record["implied"].as_array().map(|lists| lists.iter()) {
+        Some(mut lists) => definition.for_each_params(&mut |params, _| {
+            let names = lists.next().and_then(Value::as_array).into_iter().flatten();
+            names.filter_map(Value::as_str).for_each(|name| drop(params.0.shift_remove(name)));
+        }),
+        None => definition.keep_former_texts(),
+    }
+    Some(definition)
 }
 
 /// The decoded records of one kind.
@@ -163,13 +178,33 @@ mod tests {
         let records = |text: &str| Arc::new(BTreeMap::from([("r".into(), text.as_bytes().into())]));
         let (mut table, first) = (DefinitionTable::<Rule>::default(), records(RULE));
         assert!(table.update(first.clone()) && !table.update(first));
-        assert_eq!(encode(&table.by_id["r"], 0).unwrap().to_string(), RULE.replace(":1}", ":2}"));
+        assert_eq!(encode(&table.by_id["r"], 0).unwrap().to_string(), RULE.replace(":1}", r#":2,"implied":[[]]}"#));
         assert!(table.update(records(&RULE.replace(":1}", ":3}"))) && table.by_id.is_empty());
         let resource = r#"{"id":"w","type":"web_hook","config":{},"description":"","created_at":7,"format":1}"#;
-        assert_eq!(
-            encode(&decode::<Resource>(resource.as_bytes()).unwrap(), 0).unwrap().to_string(),
-            resource.replace(":1}", ":2}")
-        );
+        assert_eq!(decode::<Resource>(resource.as_bytes()).unwrap().type_name, "web_hook");
+    }
+
+    #[test]
+    fn a_default_is_in_the_record_only_for_nodes_of_0_6() {
+        for config in [json!({}), json!({"verify": true}), json!({"verify": false})] {
+            let params = serde_json::from_value(config.clone()).unwrap();
+            let resource =
+                Resource { id: "w".into(), type_name: "web_hook".into(), config: params, ..Resource::default() };
+            let record = encode(&resource, 0).unwrap();
+            assert_eq!(record["config"], json!({"verify": config["verify"] != false}));
+            assert_eq!(decode(record.to_string().as_bytes()), Some(resource));
+        }
+    }
+
+    #[test]
+    fn a_rule_of_0_6_keeps_its_texts_also_after_it_is_written_again() {
+        let old: Rule = decode(RULE.replace("inspect", "data_to_pgsql").as_bytes()).unwrap();
+        assert_eq!(json!(old.actions[0].params), json!({"sql_insert_null": false, "strict_values": false}));
+        let mut new = old.clone();
+        new.actions[0].params.0.clear();
+        for rule in [old, new] {
+            assert_eq!(decode(encode(&rule, 0).unwrap().to_string().as_bytes()), Some(rule));
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use config::secrets::is_secret_name;
-use integration::catalog;
+use integration::defaults::{action_fields, resource_fields};
 use integration::definition::{Resource, Rule, SharedAction, for_each_action_mut};
 use integration::engine::ActionPreview;
 use integration::form::{Field, FieldKind, Params};
@@ -75,14 +75,6 @@ pub fn restore_rule_secrets(rule: &mut Rule, stored: Option<&Rule>) -> Result<()
 /// Replaces each mask `******` in a shared action with the stored secret.
 pub fn restore_shared_action_secrets(action: &mut SharedAction, stored: Option<&SharedAction>) -> Result<(), String> {
     restore(&mut action.params, stored.map(|stored| &stored.params), &action_fields(&action.name))
-}
-
-fn resource_fields(name: &str) -> &'static [Field] {
-    catalog::resource_type(name).map_or(&[], |row| row.fields)
-}
-
-pub fn action_fields(name: &str) -> Vec<Field> {
-    catalog::action_type(name).into_iter().flat_map(catalog::all_action_fields).copied().collect()
 }
 
 fn hide(params: &mut Params, fields: &[Field]) {

@@ -23,10 +23,10 @@ settings! {
         /// Header of each request. The first `_` of its name stands for `-`. The content type is always `application/json`.
         headers: Vec<(String, Secret)> = headers, ["web.hook.headers.$name": Text];
         encoding: PayloadEncoding = encoding, {
-            /// Form of the field `payload`. `plain` replaces bytes that are not UTF-8.
-            "web.hook.body.encoding_of_payload_field": OneOf["plain", "base62", "base64"] = "plain";
+            /// Form of the field `payload`. Bytes that are not UTF-8 make a dead letter with `text`, and `plain` replaces them.
+            "web.hook.body.encoding_of_payload_field": OneOf["text", "plain", "base62", "base64"] = "text";
             /// Older name of `web.hook.body.encoding_of_payload_field`.
-            "web.hook.encode_payload": OneOf["plain", "base62", "base64"];
+            "web.hook.encode_payload": OneOf["text", "plain", "base62", "base64"];
         };
         tls: BackEndTls = |[ca, cert, key, verify, name, old_ca]| BackEndTls::read([ca.or_legacy(old_ca), cert, key, verify, name]), {
             /// Certificates of the authorities that may vouch for the web server. Without a file, those of the system count.
@@ -91,6 +91,7 @@ settings! {
 /// The encoding of a message payload in the JSON body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PayloadEncoding {
+    Text,
     Plain,
     Base62,
     Base64,
@@ -103,9 +104,9 @@ fn current_or_legacy<'a>(present: &'a Setting<'a>, older: &'a Setting<'a>) -> &'
 }
 
 fn encoding([present, older]: &[Setting; 2]) -> PayloadEncoding {
-    choice_converter([PayloadEncoding::Plain, PayloadEncoding::Base62, PayloadEncoding::Base64])(current_or_legacy(
-        present, older,
-    ))
+    choice_converter([PayloadEncoding::Text, PayloadEncoding::Plain, PayloadEncoding::Base62, PayloadEncoding::Base64])(
+        current_or_legacy(present, older),
+    )
 }
 
 fn headers(names: &Setting) -> Vec<(String, Secret)> {

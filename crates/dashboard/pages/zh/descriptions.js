@@ -663,8 +663,8 @@ export const descriptions = {
   "Older name of `web.hook.body.encoding_of_payload_field`.": "`web.hook.body.encoding_of_payload_field` 的旧名称。",
   "Header of each request. The first `_` of its name stands for `-`. The content type is always `application/json`.":
     "每个请求的请求头。名称中的第一个 `_` 表示 `-`。内容类型始终为 `application/json`。",
-  "Form of the field `payload`. `plain` replaces bytes that are not UTF-8.":
-    "`payload` 字段的编码。`plain` 会替换非 UTF-8 字节。",
+  "Form of the field `payload`. Bytes that are not UTF-8 make a dead letter with `text`, and `plain` replaces them.":
+    "`payload` 字段的编码。非 UTF-8 字节在 `text` 下产生死信，`plain` 则会替换它们。",
   "Effect of a server that fails, or has not been reached yet. `deny` refuses the login or the operation; `ignore` asks the next source. A message is published in both cases.":
     "服务器出错或尚未连上时的处理方式。`deny` 拒绝登录或操作；`ignore` 询问下一个来源。两种情况下消息都会发布。",
   "Time limit for one call.": "单次调用的时限。",

@@ -76,7 +76,7 @@ pub fn connector(resource: &Resource) -> Value {
     let fields = catalog::resource_type(&resource.type_name).map_or(&[][..], |kind| kind.fields);
     let config = &resource.config.complete(fields).unwrap_or_else(|_| resource.config.clone());
     if !name.is_translated() {
-        document["config"] = json!(resource.config);
+        document["config"] = json!(resource.shown_config());
         return document;
     }
     write(tables::CONNECTOR, config, annotations, &mut document);
@@ -105,7 +105,9 @@ fn static_client_ids(config: &Params) -> Value {
 
 /// `connector` is the name of the action's resource.
 pub fn action(action: &SharedAction, connector: &str) -> Value {
-    let SharedAction { params, annotations, .. } = action;
+    let (mut params, annotations) = (action.to_action().shown_params(&[]), &action.annotations);
+    params.0.shift_remove(catalog::SHARED_ID);
+    let params = &params;
     let mut document =
         with_times(action.created_at, annotations, json!({"connector": connector, "description": action.description}));
     match Name::of_action(action).kind.as_str() {
@@ -122,7 +124,7 @@ pub fn action(action: &SharedAction, connector: &str) -> Value {
 
 /// `connector` is the name of the resource in the source's `connection`.
 pub fn source(source: &Resource, connector: &str) -> Value {
-    let Resource { config, annotations, description, .. } = source;
+    let (config, Resource { annotations, description, .. }) = (&source.shown_config(), source);
     let subscription = config.rows("subscription_opts").next().unwrap_or_default();
     let document = json!({"connector": connector, "description": description, "enable": !source.disabled, "parameters": subscription});
     let mut document = with_times(source.created_at, annotations, document);
@@ -153,10 +155,10 @@ pub fn action_of_rule(action: &Action) -> Value {
         (Some(id), type_name) => Name::of_shared(type_name, id).id().into(),
         (None, "inspect") => json!({"function": "console"}),
         (None, "republish") => {
-            let mut args = json!({});
-            write(tables::REPUBLISH, &action.params, &Annotations::new(), &mut args);
+            let (mut args, params) = (json!({}), action.shown_params(&[]));
+            write(tables::REPUBLISH, &params, &Annotations::new(), &mut args);
             // An empty payload is no absent one: it stands for the whole result.
-            args["payload"] = action.params.text("payload_tmpl").into();
+            args["payload"] = params.text("payload_tmpl").into();
             json!({"function": "republish", "args": args})
         }
         (None, _) => own_function(action),

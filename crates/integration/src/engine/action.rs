@@ -35,7 +35,7 @@ pub(super) struct RunningAction {
 
 /// The executable form of an action, with its templates compiled.
 pub(super) enum CompiledAction {
-    Republish(Box<Republish>),
+    Republish(Arc<Republish>),
     Inspect,
     DoNothing,
     Send(Arc<RecordRenderer>),
@@ -53,7 +53,7 @@ impl CompiledAction {
         let params =
             former::apply_legacy_params(kind, &action.params, &config).0.complete(catalog::all_action_fields(kind))?;
         let effect = match kind.behaviour {
-            Behaviour::Republish => CompiledAction::Republish(Box::new(Republish::compile(&params)?)),
+            Behaviour::Republish => CompiledAction::Republish(Arc::new(Republish::compile(&params)?)),
             Behaviour::Inspect => CompiledAction::Inspect,
             Behaviour::DoNothing => CompiledAction::DoNothing,
             Behaviour::Shared => return Err(format!("there is no shared action {}", params.text(catalog::SHARED_ID))),
@@ -89,8 +89,9 @@ impl RunningAction {
         }
         self.execute(run, output).map(|count| self.counters.count(count)).inspect_err(|error| {
             // The result could not be rendered. It is queued anyway, and becomes a dead letter or waits for a fixed action.
-            let keeps = |queue: &&Arc<Queue>| {
-                queue.replicated_buffer().is_some() || (self.fallbacks.is_empty() && self.effect.is_ok())
+            let keeps = |queue: &&Arc<Queue>| match &self.effect {
+                Ok(CompiledAction::Republish(republish)) => republish.cannot_render(&self.id, run),
+                _ => queue.replicated_buffer().is_some() || (self.fallbacks.is_empty() && self.effect.is_ok()),
             };
             if let Some(queue) = self.queue.as_ref().filter(keeps) {
                 self.counters.count(RunOutcome::Queued);

@@ -10,7 +10,6 @@ use super::resource;
 use crate::catalog;
 use crate::definition::{Action, Resource, Rule, SharedAction};
 use crate::environment::Environment;
-use crate::sinks::http;
 
 /// Maximum number of actions in one rule, including fallbacks.
 const ACTIONS_MAX: usize = 32;
@@ -32,7 +31,7 @@ impl fmt::Display for InvalidRule {
     }
 }
 
-/// Validates a rule, and fills in the default parameters of its actions. The actions must already have their ids.
+/// Validates a rule and its actions. The actions must already have their ids.
 pub fn check_rule(
     rule: &mut Rule,
     resources: &[Resource],
@@ -55,7 +54,7 @@ pub fn check_rule(
     Ok(statement)
 }
 
-/// Validates a shared action, and fills in its default parameters.
+/// Validates a shared action.
 pub fn check_shared_action(
     shared: &mut SharedAction,
     resources: &[Resource],
@@ -78,15 +77,11 @@ fn check_actions(actions: &mut [Action], resources: &[Resource], environment: &E
     for action in actions {
         let kind = catalog::action_type(&action.name)?;
         let named = |why| format!("{}: {why}", kind.name);
-        let written = action.params.clone();
         action.params.check(catalog::all_action_fields(kind)).map_err(named)?;
         if action.params.is_at_least_once() {
             check_at_least_once(action, environment).map_err(|why| named(format!("delivery at_least_once {why}")))?;
         }
         let resource = resources.iter().find(|resource| Some(&*resource.id) == action.resource());
-        if let Some(resource) = resource.filter(|_| kind.name == http::DATA_TO_WEBSERVER.name) {
-            http::former::remove_overriding_defaults(&mut action.params, &written, &resource.config);
-        }
         if action.shared_id().is_some() && resource.is_none() && !action.is_reference() {
             return Err(named("a shared action needs a resource".into()));
         }
@@ -109,7 +104,7 @@ fn check_at_least_once(action: &Action, environment: &Environment) -> Result<(),
     }
 }
 
-/// Checks a resource, and adds its defaults. It opens no connection.
+/// Checks a resource. It opens no connection.
 pub fn check_resource(resource: &mut Resource, environment: &Environment) -> Result<(), String> {
     resource.config.check(catalog::resource_type(&resource.type_name)?.fields)?;
     for action in resource.implicit_rule().iter().flat_map(Rule::all_actions) {

@@ -27,7 +27,7 @@ use crate::sinks::data::{FOREIGN, Format, PartReader, PartWriter};
 pub const SQL_BUFFER: &str = "sql:";
 const BATCH_MAX: usize = 100;
 /// Time for the Raft log to confirm the records and messages of a batch.
-const CONFIRM_LIMIT: Duration = Duration::from_secs(30);
+pub(super) const CONFIRM_LIMIT: Duration = Duration::from_secs(30);
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Creates the record for an event on which the SQL failed. `event.result` holds all columns of the event.
@@ -125,24 +125,24 @@ impl RerunSink {
         let _ = run_actions(&self.actions, self.on_action_failed, runs, output);
         Ok(())
     }
+}
 
-    /// Submits the messages and records of the actions, and waits until they are confirmed, as for a PUBACK. Records for the
-    /// Raft log go first, because only those can be refused.
-    async fn submit_and_confirm(&self, mut output: ActionOutput) -> Option<()> {
-        let records = std::mem::take(&mut output.replicated);
-        if !records.is_empty() {
-            self.publisher.append_records(records).await.ok()?.confirmed().await.then_some(())?;
-        }
-        output.flush();
-        let messages: Vec<_> = std::iter::from_fn(|| output.next_message()).collect();
-        if messages.is_empty() {
-            return Some(());
-        }
-        loop {
-            match self.publisher.publish(messages.clone(), FullQueuePolicy::Accepted).await {
-                Ok(receipt) => return receipt.confirmed().await.then_some(()),
-                Err(node::Busy) => tokio::time::sleep(BUSY_PAUSE).await,
-            }
+/// Submits the messages and records of the actions, and waits until they are confirmed, as for a PUBACK. Records for the
+/// Raft log go first, because only those can be refused.
+pub(super) async fn submit_and_confirm(publisher: &Publisher, mut output: ActionOutput) -> Option<()> {
+    let records = std::mem::take(&mut output.replicated);
+    if !records.is_empty() {
+        publisher.append_records(records).await.ok()?.confirmed().await.then_some(())?;
+    }
+    output.flush();
+    let messages: Vec<_> = std::iter::from_fn(|| output.next_message()).collect();
+    if messages.is_empty() {
+        return Some(());
+    }
+    loop {
+        match publisher.publish(messages.clone(), FullQueuePolicy::Accepted).await {
+            Ok(receipt) => return receipt.confirmed().await.then_some(()),
+            Err(node::Busy) => tokio::time::sleep(BUSY_PAUSE).await,
         }
     }
 }
@@ -156,7 +156,7 @@ impl Sink for RerunSink {
             if output.replicated.has_overflowed() {
                 return vec![Outcome::BatchRejected("its records exceed 32 MB".into()); batch.len()];
             }
-            if tokio::time::timeout(CONFIRM_LIMIT, self.submit_and_confirm(output)).await == Ok(Some(())) {
+            if tokio::time::timeout(CONFIRM_LIMIT, submit_and_confirm(&self.publisher, output)).await == Ok(Some(())) {
                 return outcomes;
             }
             vec![Outcome::Retry("a buffer of the rule is full, or the Raft log has no quorum".into()); batch.len()]

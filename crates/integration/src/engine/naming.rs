@@ -12,8 +12,8 @@ pub(super) fn action_alarm_subject(rule: &Rule, action: &Action) -> AlarmSubject
         .filter(|_| !action.has_user_chosen_id())
         .unwrap_or(action.id.clone());
     let kind = catalog::action_type(&action.name).map_or(&*action.name, |kind| kind.title[0]);
-    let resource = action.resource().unwrap_or_default();
-    let title = format!("action {name} ({kind}, {resource}) of rule {}", rule_display_name(rule));
+    let resource = action.resource().map(|id| format!(", {id}")).unwrap_or_default();
+    let title = format!("action {name} ({kind}{resource}) of rule {}", rule_display_name(rule));
     AlarmSubject { rule: rule.id.clone(), title }
 }
 

@@ -33,12 +33,13 @@ enum UserProperties {
 impl Republish {
     pub fn compile(params: &Params) -> Result<Republish, String> {
         let dialect = params.dialect();
-        let template =
-            |name, escape| Template::new_in(dialect, params.text(name), escape).map_err(|why| format!("{name}: {why}"));
+        let template = |name, escape| {
+            params.template_in(dialect, params.text(name), escape).map_err(|why| format!("{name}: {why}"))
+        };
         let property = |(name, text): (&str, &str)| -> Result<_, String> {
             let known = PROPERTY_NAMES.into_iter().find(|known| *known == name);
             let name = known.ok_or_else(|| format!("mqtt_properties can have {}", PROPERTY_NAMES.join(", ")))?;
-            Ok((name, Template::new_in(dialect, text, Escape::Plain)?))
+            Ok((name, params.template_in(dialect, text, Escape::Plain)?))
         };
         let parse_direct = |text: &[u8]| parse_flag(text).ok_or("direct_dispatch must be true or false");
         let target_qos = params.scalar("target_qos");
@@ -62,6 +63,12 @@ impl Republish {
                 .collect::<Result<_, _>>()?,
             publisher: None,
         })
+    }
+
+    /// Tells whether the values of a result make no message. A result that would only close a loop is no such case.
+    pub fn cannot_render(&self, id: &str, run: &ActionInput<'_>) -> bool {
+        loop_detection_suffix(self.publisher.as_deref().unwrap_or(id), run).is_ok()
+            && self.build_message(id, run, &mut Vec::new()).is_err()
     }
 
     /// Builds the message that the action `id` republishes. `scratch` must be empty.

@@ -17,6 +17,7 @@ use super::resource::{RunningResource, UnavailableSink};
 use super::rule_set::{events_matching_topics, stamp_timing};
 use super::run::ActionInput;
 use super::status::{ActionMetrics, RuleMetrics, RuleStatus};
+use super::unpublished::RepublishSink;
 use crate::component::ResultOrigin;
 use crate::definition::{Action, Rule};
 use crate::delivery::{DeadLetterLimit, Delivery, OnFailure, Queue, QueueOptions, Storage};
@@ -167,7 +168,8 @@ impl RuleBuilder<'_> {
 
     /// Opens the queue for SQL failures. It is opened for `best_effort` too, so dead letters survive a change of mode.
     fn open_failed_sql_queue(&self, rule: &RunningRule) -> Option<Arc<Queue>> {
-        let queues = || rule.all_actions().filter_map(|action| action.queue.as_ref());
+        let sends = |action: &&RunningAction| !matches!(action.effect, Ok(CompiledAction::Republish(_)));
+        let queues = || rule.all_actions().filter(sends).filter_map(|action| action.queue.as_ref());
         let bytes_max = queues().map(|queue| queue.options().dead_letter_limit().bytes()).max()?;
         let is_promised = queues().any(|queue| queue.replicated_buffer().is_some());
         let options = QueueOptions {
@@ -202,8 +204,19 @@ impl RuleBuilder<'_> {
         let (name, mut queue) = (format!("{}/{}", rule.id, action.id), None);
         let titled = |options| QueueOptions { subject: Some(naming::action_alarm_subject(rule, action)), ..options };
         let effect = compiled.and_then(|(mut effect, params)| {
-            if let (CompiledAction::Republish(republish), Dialect::Extended) = (&mut effect, params.dialect()) {
-                republish.publisher = Some(rule.id.clone());
+            if let CompiledAction::Republish(republish) = &mut effect {
+                if let (Some(republish), Dialect::Extended) = (Arc::get_mut(republish), params.dialect()) {
+                    republish.publisher = Some(rule.id.clone());
+                }
+                let had_queue = earlier.and_then(|rule| rule.action(&action.id)).is_some_and(|it| it.queue.is_some());
+                if fallbacks.is_empty() && (params.is_strict() || had_queue) {
+                    let (id, publisher) = (action.id.clone(), self.publisher.clone());
+                    let sink = Arc::new(RepublishSink { id, action: republish.clone(), publisher });
+                    let letter_limit =
+                        Some(DeadLetterLimit::KeepNewest(QueueOptions::default().dead_letter_limit().bytes()));
+                    let options = QueueOptions { storage: Storage::Memory, letter_limit, ..QueueOptions::default() };
+                    queue = Some(Arc::new(self.delivery.open(&name, titled(options), sink)?));
+                }
             }
             if let (CompiledAction::Send(sender), Some(resource)) = (&effect, resource) {
                 let options =

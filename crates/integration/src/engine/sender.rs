@@ -130,11 +130,16 @@ impl Sink for LateRenderingSink {
     }
 
     fn describe(&self, data: &[u8]) -> serde_json::Value {
-        let Some(mut parts) = PartReader::new(Format::Unrendered, data) else {
-            return self.sink.describe(data);
-        };
-        let kept = parts.next().and_then(Value::decode).unwrap_or_default();
-        let result = ActionInput::decode(&kept, mqtt::Epoch(0)).map(|run| run.result.to_json());
-        serde_json::json!({ "target": "the result of the rule", "payload": result.unwrap_or_default() })
+        unrendered_input(data).map_or_else(|| self.sink.describe(data), describe_unrendered)
     }
+}
+
+/// Returns the value for [`ActionInput::decode`] that [`unrendered_record`] has stored.
+pub(super) fn unrendered_input(data: &[u8]) -> Option<Value<'_>> {
+    PartReader::new(Format::Unrendered, data)?.next().and_then(Value::decode)
+}
+
+pub(super) fn describe_unrendered(mut kept: Value<'_>) -> serde_json::Value {
+    kept.replace_missing();
+    serde_json::json!({ "target": "the result of the rule", "payload": kept.get("result").map(Value::to_json) })
 }

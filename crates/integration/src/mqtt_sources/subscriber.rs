@@ -96,7 +96,7 @@ struct PublishingConsumer {
 pub(crate) fn declare_fixed_sessions(resources: &[Resource], node: &str) {
     let mut all = BTreeMap::<_, DeclaredSources>::new();
     for resource in resources.iter().filter(|it| !it.disabled) {
-        let Some(key) = session_key(&resource.config, node) else { continue };
+        let Some(key) = session_key(&resource.shown_config(), node) else { continue };
         let config = resource.connection().and_then(|_| resource.config.complete(MQTT_SUBSCRIBER.fields).ok());
         all.entry(key)
             .or_default()

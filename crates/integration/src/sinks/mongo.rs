@@ -88,7 +88,7 @@ pub const DATA_TO_MONGO: ActionType = ActionType {
         Field::new("payload_tmpl", FieldKind::LongText, ["Document", "文档"],
             ["A JSON object with placeholders in its values, or one placeholder for an object. Empty: the whole result.",
              "值中含占位符的 JSON 对象，或代表一个对象的单个占位符。留空则保存完整结果。"]).default(""),
-        INSERT_NULL.advanced(),
+        INSERT_NULL,
     ],
     behaviour: Behaviour::Send(compile),
 };
@@ -143,9 +143,10 @@ fn compile(params: &Params, resource: &Params, _: &Environment) -> Result<Box<dy
     if params.is_at_least_once() && resource.text("w_mode") == "unsafe" {
         return Err("delivery = at_least_once needs a resource with w_mode = safe".into());
     }
-    let document = DocumentTemplate::new(params.text("payload_tmpl")).map_err(|why| format!("payload_tmpl: {why}"))?;
+    let document =
+        DocumentTemplate::new(params.text("payload_tmpl"), params).map_err(|why| format!("payload_tmpl: {why}"))?;
     let templates = MongoEncoder {
-        collection: Template::new(params.text("collection"), Escape::Plain)?,
+        collection: params.template(params.text("collection"), Escape::Plain)?,
         document: if params.flag(INSERT_NULL.name) { document.with_null_for_missing() } else { document },
     };
     templates.write_collection(&Value::Missing, &mut Vec::new())?;

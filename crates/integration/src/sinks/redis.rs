@@ -87,7 +87,7 @@ pub const DATA_TO_REDIS: ActionType = ActionType {
             ["A template. It is split at blanks first, so a value stays within its argument.", "模板。先按空白拆分再填入值，因此值不会超出所在的参数。"])
             .default("HSET mqtt:${clientid} ${topic} ${payload}").required(),
     ],
-    behaviour: Behaviour::Send(|params, _, _| Ok(Box::new(Command::new(params.text("cmd")).map_err(|why| format!("cmd: {why}"))?))),
+    behaviour: Behaviour::Send(|params, _, _| Ok(Box::new(Command::new(params).map_err(|why| format!("cmd: {why}"))?))),
 };
 
 struct RedisSink {

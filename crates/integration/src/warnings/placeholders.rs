@@ -49,6 +49,12 @@ pub(super) fn check_action_templates(
     found
 }
 
+/// Returns the names of all placeholders of an action.
+pub(super) fn names_in_params(params: &Params) -> Vec<String> {
+    let all: String = params.0.values().flat_map(strings_in_json).map(|text| in_classic_form(&text)).collect();
+    Template::names_in(&all).map(str::to_owned).collect()
+}
+
 /// Rewrites the placeholders of an extended template, and removes those that always have a value.
 fn in_classic_form(text: &str) -> String {
     let names = Template::names_in(text).map(|name| name.strip_prefix('.').unwrap_or(name).replace('\'', ""));

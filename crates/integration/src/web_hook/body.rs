@@ -21,7 +21,15 @@ pub(super) struct BodyBuilder {
     pub have_ids: bool,
 }
 
+/// The first byte of a body whose payload is Base64 although the server expects a text. JSON takes it for white space.
+pub(super) const WITHHELD: u8 = b' ';
+
 impl BodyBuilder {
+    /// Tells whether the bodies for a message have to become dead letters.
+    pub(super) fn withholds(&self, message: &MessageRef<'_>) -> bool {
+        self.encoding == PayloadEncoding::Text && str::from_utf8(message.payload).is_err()
+    }
+
     /// Calls `post` with the hook index and each body of an event. A SUBSCRIBE or UNSUBSCRIBE has one body for each filter.
     pub(super) fn for_each_body<'a>(
         &self,
@@ -95,9 +103,12 @@ impl BodyBuilder {
         };
         let username = state.publisher(event).and_then(|publisher| publisher.username);
         let payload = match self.encoding {
+            PayloadEncoding::Text if !self.withholds(message) => message.payload.into(),
             PayloadEncoding::Plain => message.payload.into(),
             PayloadEncoding::Base62 => encode_base62(message.payload).into(),
-            PayloadEncoding::Base64 => base64::prelude::BASE64_STANDARD.encode(message.payload).into(),
+            PayloadEncoding::Text | PayloadEncoding::Base64 => {
+                base64::prelude::BASE64_STANDARD.encode(message.payload).into()
+            }
         };
         vec![
             ("from_client_id", publisher_id(message).into()),

@@ -8,7 +8,7 @@ use broker::{DropReason, Event, EventKind, Selector, SelectorScope};
 use mqtt::Epoch;
 use node::{BackpressureLookup, Observer};
 
-use super::body::BodyBuilder;
+use super::body::{BodyBuilder, WITHHELD};
 use super::hooks::HOOKS;
 use crate::delivery::{Queue, Record, order_key};
 use crate::events::EventState;
@@ -80,6 +80,8 @@ impl Observer for WebHookObserver {
         self.replicated.trigger = event.into();
         self.bodies.for_each_body(event, now, &self.state, |hook, body| {
             self.counts[hook].fetch_add(1, Ordering::Relaxed);
+            let is_withheld = event.client_and_message().1.is_some_and(|message| self.bodies.withholds(message));
+            self.json.extend(is_withheld.then_some(WITHHELD));
             body.write_json(&mut self.json);
             if not_utf8::was_replaced(&body, &self.json) {
                 self.queue.count_not_utf8();

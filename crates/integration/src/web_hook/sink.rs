@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::body::WITHHELD;
 use crate::sinks::http::{ConstantHeadersSink, HttpOptions, HttpSink, RequestHead};
 
 /// Timeout for opening a connection, as in EMQ X 4.4.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+const NO_TEXT: &str = "the payload is not UTF-8: set web.hook.body.encoding_of_payload_field = base64";
 
 pub(super) fn open(settings: &config::WebHook) -> Result<ConstantHeadersSink, String> {
     if settings.request_timeout.is_zero() {
@@ -25,6 +27,7 @@ pub(super) fn open(settings: &config::WebHook) -> Result<ConstantHeadersSink, St
     Ok(ConstantHeadersSink {
         head: RequestHead::new("POST", headers).map_err(|why| format!("web.hook.headers: {why}"))?,
         complete: RequestHead::encode,
+        refused: (settings.encoding != config::PayloadEncoding::Base64).then_some((WITHHELD, NO_TEXT)),
         http: Arc::new(HttpSink::new(&options).map_err(|why| format!("web.hook.url or web.hook.ssl: {why}"))?),
     })
 }

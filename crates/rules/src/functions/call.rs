@@ -16,6 +16,8 @@ use crate::value::{Text, Value};
 const CALL_STEPS: usize = 20;
 /// Number of bytes of text arguments that cost one step of the budget.
 const BYTES_PER_STEP: usize = 2;
+/// The functions that would write a missing value as the word `undefined`.
+const WRITE_TEXT: [&str; 7] = ["concat", "join_to_string", "sprintf", "sprintf_s", "str", "str_utf8", "str_utf16_le"];
 
 pub(super) type CallResult<'r> = Result<Value<'r>, Fault>;
 
@@ -73,6 +75,9 @@ impl Function {
     pub(crate) fn call<'r>(&self, call: &mut Call<'r, '_>) -> CallResult<'r> {
         let bytes: usize = call.arguments.iter().filter_map(Value::as_bytes).map(<[u8]>::len).sum();
         call.budget.spend_steps(CALL_STEPS + bytes / BYTES_PER_STEP)?;
+        if call.is_strict && call.arguments.iter().any(Value::has_missing) && WRITE_TEXT.contains(&self.name()) {
+            return Ok(Value::Missing);
+        }
         (self.body)(call).map_err(|fault| fault.prefixed_with(self.name()))
     }
 }
@@ -87,6 +92,7 @@ pub(crate) struct Call<'r, 'c> {
     pub schemas: &'r Registry,
     pub pattern: Option<&'c Pattern>,
     pub dialect: Dialect,
+    pub is_strict: bool,
 }
 
 impl<'r, 'c> Call<'r, 'c> {

@@ -14,6 +14,7 @@ use super::term;
 use crate::fault::Fault;
 use crate::json;
 use crate::value::Value;
+use crate::value::strict::for_json;
 
 const BASE64: GeneralPurpose =
     GeneralPurpose::new(&base64::alphabet::STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
@@ -36,7 +37,8 @@ rows! {
     "hexstr2bin(text[, prefix])": "The bytes of hexadecimal digits. An odd number gets a 0 in front.", "hexstr2bin('4f4B')" => r#""OK""#, decode_hex;
     "base64_encode(bytes)": "Base64 with padding.", "base64_encode('OK')" => r#""T0s=""#, |call| Ok(BASE64.encode(call.bytes(0)?).into());
     "base64_decode(text)": "The reverse. White space is ignored.", "base64_decode('T0s=')" => r#""OK""#, base64_decode;
-    "json_encode(x)": "The value as a JSON text.", "json_encode([qos, 2.5])" => r#""[1,2.5]""#, |call| Ok(call.value(0).to_json().into());
+    "json_encode(x)": "The value as a JSON text.", "json_encode([qos, 2.5])" => r#""[1,2.5]""#,
+        |call| Ok(if call.is_strict { for_json(Cow::Borrowed(call.value(0)))?.to_json() } else { call.value(0).to_json() }.into());
     "json_decode(text)": "The value of a JSON text.", "json_decode(payload)" => r#"{"msg":"hello"}"#, json_decode;
     "gzip(bytes)": "Compresses to the gzip format.", "subbits(gzip('OK'), 8)" => "31",
         |call| read_all(call, &mut flate2::GzBuilder::new().operating_system(UNIX).buf_read(call.bytes(0)?, LEVEL));

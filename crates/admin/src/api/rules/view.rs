@@ -63,7 +63,7 @@ impl RuleView {
         }
         warnings.extend(unrecorded.map(str::to_owned));
         let metrics = statuses.iter().map(|(node, status)| OfNode::new(node, &status.metrics)).collect();
-        let actions = action_views(actions, &statuses);
+        let actions = action_views(actions, resources, &statuses);
         RuleView {
             id,
             rawsql,
@@ -93,11 +93,12 @@ pub(super) fn disabled_rule_warning(rule: &Rule) -> Option<&'static str> {
     )
 }
 
-fn action_views(actions: Vec<Action>, statuses: &[(&String, &RuleStatus)]) -> Vec<ActionView> {
-    let view = |Action { id, name, params, fallbacks }| {
+fn action_views(actions: Vec<Action>, resources: &[Resource], statuses: &[(&String, &RuleStatus)]) -> Vec<ActionView> {
+    let view = |action: Action| {
+        let (params, Action { id, name, fallbacks, .. }) = (action.shown_params(resources), action);
         let metrics =
             statuses.iter().filter_map(|(node, status)| Some(OfNode::new(node, status.actions.get(&id)?))).collect();
-        ActionView { id, name, params, fallbacks: action_views(fallbacks, statuses), metrics }
+        ActionView { id, name, params, fallbacks: action_views(fallbacks, resources, statuses), metrics }
     };
     actions.into_iter().map(view).collect()
 }

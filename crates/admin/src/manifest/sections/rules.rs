@@ -1,6 +1,7 @@
 //! The resources and rules in a manifest. They are checked together, and written in one step.
 
 use config::secrets::HIDDEN;
+use integration::defaults::action_fields;
 use integration::definition::{Action, Resource, Rule, for_each_action_mut};
 use integration::engine::{InvalidRule, check_resource, check_resource_change, check_rule};
 use integration::environment::Environment;
@@ -122,7 +123,8 @@ impl<'a> Planner<'a> {
             names
         });
         if plan.compare(&key, changed) {
-            warn(plan, &format!("resource {}", entry.id), warnings::for_resource(&resource)).map_err(in_config)?;
+            warnings::refuse_resource_mistakes(&resource, earlier).map_err(in_config)?;
+            warnings::for_resource(&resource).iter().for_each(|it| plan.warn(format!("resource {}: {it}", entry.id)));
             self.draft.put(resource.clone()).map_err(|why| ("id", why))?;
             self.writes.resources.push(resource);
         }
@@ -158,7 +160,7 @@ impl<'a> Planner<'a> {
                 let stored = earlier.into_iter().flat_map(Rule::all_actions).find(|old| old.id == action.id);
                 stored.iter().for_each(|old| concealed::restore(&mut action.params, &old.params, &entry.concealed));
                 let old = masked.iter().flat_map(Rule::all_actions).find(|old| old.id == action.id);
-                let fields = secrets::action_fields(&action.name);
+                let fields = action_fields(&action.name);
                 add_omitted_secrets(&mut action.params, old.map(|it| &it.params), &fields);
             });
             secrets::restore_rule_secrets(&mut rule, earlier).map_err(|why| ("actions", why))?;
@@ -187,7 +189,9 @@ impl<'a> Planner<'a> {
             found = warnings::warnings_for_actions(&statement, &rule.actions, &resources);
         }
         if plan.compare(&key, earlier.map(|earlier| changed_fields(earlier, &rule))) {
-            warn(plan, &format!("rule {}", entry.id), found).map_err(|why| ("actions", why))?;
+            let place = |why: String| (if why.starts_with("line ") { "rawsql" } else { "actions" }, why);
+            warnings::refuse_rule_mistakes(&rule, earlier, &resources, self.environment).map_err(place)?;
+            found.iter().for_each(|warning| plan.warn(format!("rule {}: {warning}", entry.id)));
             self.draft.put_rule_with_its_actions(rule.clone()).map_err(|why| ("id", why))?;
             if let Some(earlier) = earlier {
                 plan.endangered_buffers.extend(shrinking_buffers(earlier, &rule));
@@ -250,12 +254,6 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// Passes the warnings about an entry on. A misspelt parameter is a mistake, as nobody reads the warnings of a pipeline.
-fn warn(plan: &mut Plan, entry: &str, found: Vec<String>) -> Result<(), String> {
-    found.iter().for_each(|warning| plan.warn(format!("{entry}: {warning}")));
-    found.into_iter().find(|warning| warning.contains(warnings::MISSPELT)).map_or(Ok(()), Err)
-}
-
 fn to_action(ActionEntry { id, name, params, fallbacks }: &ActionEntry) -> Action {
     let fallbacks = fallbacks.iter().map(to_action).collect();
     Action { id: id.clone(), name: name.clone(), params: Params(params.clone()), fallbacks }
@@ -310,7 +308,7 @@ fn changed_params(prefix: &str, old: &Params, new: &Params, fields: &[Field]) ->
 }
 
 fn changed_action(old: &Action, new: &Action) -> Vec<String> {
-    changed_params("params.", &old.params, &new.params, &secrets::action_fields(&new.name))
+    changed_params("params.", &old.params, &new.params, &action_fields(&new.name))
 }
 
 fn changed_fields(old: &Rule, new: &Rule) -> Vec<String> {
@@ -338,7 +336,7 @@ fn buffer_of(rule: &Rule, action: &Action) -> Buffer {
 /// Returns the buffers that get a lower limit of size or age, at which they drop records.
 fn shrinking_buffers(earlier: &Rule, rule: &Rule) -> Vec<Buffer> {
     let limits = |action: &Action| {
-        let params = action.params.complete(&secrets::action_fields(&action.name)).unwrap_or_default();
+        let params = action.params.complete(&action_fields(&action.name)).unwrap_or_default();
         let (ttl, has_fallbacks) = (params.duration("request_ttl"), !action.fallbacks.is_empty());
         let ttl = if ttl.is_zero() && !has_fallbacks { std::time::Duration::MAX } else { ttl };
         (params.bytes("max_buffer_bytes"), ttl)

@@ -15,7 +15,7 @@ use crate::schemas::{
     Definitions, RuleText, SchemaEntry, broken_rule, check_limits, definitions, missing, record_write,
 };
 
-type Compiled = std::result::Result<(String, Schema), Mistake>;
+type Compiled = std::result::Result<(String, Arc<Schema>), Mistake>;
 
 #[derive(Default)]
 pub struct Writes {
@@ -25,10 +25,10 @@ pub struct Writes {
 
 /// This blocks.
 pub fn compile(entries: Vec<SchemaEntry>) -> Vec<Compiled> {
-    entries.into_iter().map(SchemaEntry::compile).collect()
+    entries.into_iter().map(|entry| entry.compile().map(|(name, schema)| (name, Arc::new(schema)))).collect()
 }
 
-pub fn check(compiled: Vec<Compiled>, plan: &mut Plan) -> Vec<(usize, String, Schema)> {
+pub fn check(compiled: Vec<Compiled>, plan: &mut Plan) -> Vec<(usize, String, Arc<Schema>)> {
     let mut all = Vec::new();
     for (index, outcome) in compiled.into_iter().enumerate() {
         let outcome = outcome.and_then(|(name, schema)| {
@@ -41,7 +41,12 @@ pub fn check(compiled: Vec<Compiled>, plan: &mut Plan) -> Vec<(usize, String, Sc
 }
 
 /// `rules` are those that the cluster has afterwards.
-pub fn plan(node: &Node, declared: Vec<(usize, String, Schema)>, rules: &[RuleText<'_>], plan: &mut Plan) -> Writes {
+pub fn plan(
+    node: &Node,
+    declared: Vec<(usize, String, Arc<Schema>)>,
+    rules: &[RuleText<'_>],
+    plan: &mut Plan,
+) -> Writes {
     let (mut all, mut writes) = (definitions(node), Writes::default());
     // A schema with a mistake would count as removed.
     if plan.problems.iter().any(|problem| problem.section == Section::Schemas) {

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use emqx5::rules::documents::{Name, OWN_FUNCTION, action_of_rule, is_source};
 use emqx5::rules::{Unsupported, merge_params};
+use integration::defaults::HasParams;
 use integration::definition::{Action, Resource, Rule, SharedAction};
 use integration::engine::{check_resource, check_rule, check_shared_action};
 use integration::environment::Environment;
+use integration::warnings::refuse_rule_mistakes;
 use platform::Clock;
 use serde_json::Value;
 
@@ -112,6 +114,8 @@ impl Storing<'_> {
         if let Some(earlier) = earlier {
             (action.id, action.created_at) = (earlier.id.clone(), earlier.created_at);
             action.params = merge_params(&earlier.params, action.params);
+        } else if self.unsupported == Unsupported::Report {
+            action.keep_former_texts();
         }
         let resource = tables.resources.by_id.get(&connector).cloned();
         action.params.0.insert("$resource".into(), connector.into());
@@ -134,12 +138,15 @@ impl Storing<'_> {
         if let Some(earlier) = earlier {
             (rule.created_at, rule.dialect, rule.on_action_failed) =
                 (earlier.created_at, earlier.dialect, earlier.on_action_failed);
+        } else if self.unsupported == Unsupported::Report {
+            rule.keep_former_texts();
         }
         rule.collapse();
         tables.expand_rule(&mut rule);
         inherit_action_ids(&mut rule, earlier);
         let resources = tables.resources.used_by(&rule);
         let outcome = check_rule(&mut rule, &resources, &self.environment).map(drop).map_err(|why| why.to_string());
+        let outcome = outcome.and_then(|()| refuse_rule_mistakes(&rule, earlier, &resources, &self.environment));
         self.judge(&rule.id, outcome)?;
         self.draft.put(Rule { created_at: self.creation_time(rule.created_at), ..rule })
     }

@@ -18,16 +18,7 @@ import { inTemplate, placeholder } from "./suggestions.js";
  * @typedef {Action & { key?: number }} Edited A new action has a key, and an id only if the user has named it.
  */
 
-/** The node keeps the defaults of EMQ X 4.4 for scripts. A new action of the editor writes no text `undefined`. */
-const PRESETS = { sql_insert_null: true };
-
 let lastKey = 0;
-
-/** @param {Type} type */
-const newParams = (type) => ({
-  ...initialValues(type),
-  ...Object.fromEntries(Object.entries(PRESETS).filter(([name]) => name in type.params)),
-});
 
 /** The actions as the API takes them. With its id an action keeps its backlog. @param {Action[]} actions @returns {Action[]} */
 export const forRequest = (actions) =>
@@ -40,7 +31,7 @@ export const forRequest = (actions) =>
  */
 export function ActionForms({ actions, catalog, names, test, warnings, previews, areFallbacks, onChange }) {
   const add = (/** @type {Type} */ type) =>
-    onChange([...actions, { key: ++lastKey, name: type.name, params: newParams(type), fallbacks: [] }]);
+    onChange([...actions, { key: ++lastKey, name: type.name, params: initialValues(type), fallbacks: [] }]);
   const form = (/** @type {Edited} */ action, /** @type {number} */ at) => {
     const type = catalog.actions.find((one) => one.name === action.name);
     const title = titleOf(catalog.actions, action.name);

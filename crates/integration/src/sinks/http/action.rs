@@ -119,7 +119,7 @@ fn join_paths(first: &str, second: &str) -> String {
 pub(super) fn compile_templates(params: &Params) -> Result<RequestTemplates, String> {
     let dialect = params.dialect();
     let template =
-        |field, text: &str, escape| Template::new_in(dialect, text, escape).map_err(|why| format!("{field}: {why}"));
+        |field, text: &str, escape| params.template_in(dialect, text, escape).map_err(|why| format!("{field}: {why}"));
     let (mut constant, mut headers, mut taken_names) = (Vec::new(), Vec::new(), vec!["authorization".to_owned()]);
     // The dashboard of EMQ X 4.4 also stores the empty row of its header form.
     for (name, value) in params.pairs("headers").filter(|pair| *pair != ("", "")) {
@@ -180,7 +180,12 @@ impl RequestTemplates {
 
 impl Encoder for RequestTemplates {
     fn sink(&self, http: Arc<dyn Sink>) -> Arc<dyn Sink> {
-        Arc::new(ConstantHeadersSink { head: self.constant.clone(), complete: RequestHead::add_constant_headers, http })
+        Arc::new(ConstantHeadersSink {
+            head: self.constant.clone(),
+            complete: RequestHead::add_constant_headers,
+            refused: None,
+            http,
+        })
     }
 
     fn record_details(&self, data: &[u8]) -> serde_json::Value {

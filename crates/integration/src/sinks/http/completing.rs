@@ -10,6 +10,8 @@ pub struct ConstantHeadersSink {
     pub head: RequestHead,
     /// Builds the full request from the data of a record, and appends it to the buffer.
     pub complete: fn(&RequestHead, &[u8], &mut Vec<u8>),
+    /// A record that begins with this byte is rejected with this cause.
+    pub refused: Option<(u8, &'static str)>,
     pub http: Arc<dyn Sink>,
 }
 
@@ -26,9 +28,17 @@ impl Sink for ConstantHeadersSink {
         let mut buffer = Vec::new();
         let requests: Vec<_> = batch
             .iter()
+            .take_while(|it| self.refused.is_none_or(|(mark, _)| it.data.first() != Some(&mark)))
             .map(|it| Record::new(it.key, it.created, self.build_full_request(&it.data, &mut buffer)))
             .collect();
-        Box::pin(async move { self.http.send(lane, &requests).await })
+        Box::pin(async move {
+            let mut outcomes = match self.refused.filter(|_| requests.is_empty()) {
+                Some((_, cause)) => vec![Outcome::Rejected(cause.into())],
+                None => self.http.send(lane, &requests).await,
+            };
+            outcomes.resize(batch.len(), Outcome::Skipped);
+            outcomes
+        })
     }
 
     fn check(&self) -> BoxFuture<'_, Result<(), String>> {

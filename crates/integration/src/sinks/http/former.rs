@@ -67,7 +67,7 @@ pub fn merge_legacy_params(own: &Params, resource: &Params) -> (Params, Vec<Stri
     (params, warnings)
 }
 
-/// Removes defaults that validation added and that the user has not `written`, if they would override a legacy parameter.
+/// Removes defaults that the user has not `written`, if they would override a legacy parameter.
 pub fn remove_overriding_defaults(checked: &mut Params, written: &Params, resource: &Params) {
     let wanted = merge_legacy_params(written, resource).0;
     let is_hiding =

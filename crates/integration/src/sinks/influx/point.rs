@@ -64,11 +64,11 @@ impl PointTemplate {
     pub fn new(params: &Params, resource: &Params) -> Result<PointTemplate, String> {
         let mut placeholders = String::new();
         let point = PointTemplate {
-            measurement: TemplateSlot::new(params.text("measurement").trim(), &mut placeholders)?,
+            measurement: TemplateSlot::new(params, params.text("measurement").trim(), &mut placeholders)?,
             tags: compile_pairs(params, "tags", &mut placeholders)?,
             fields: compile_pairs(params, "fields", &mut placeholders)?,
-            timestamp: TemplateSlot::new(params.text("timestamp").trim(), &mut placeholders)?,
-            placeholders: Template::new(&placeholders, Escape::Plain)?,
+            timestamp: TemplateSlot::new(params, params.text("timestamp").trim(), &mut placeholders)?,
+            placeholders: params.template(&placeholders, Escape::Plain)?,
             whole_numbers: match params.text("int_suffix") {
                 "float" => ValueType::OfValue,
                 "i" | "int" | "integer" => ValueType::Integer,
@@ -131,12 +131,12 @@ impl Encoder for PointTemplate {
 
 fn compile_pairs(params: &Params, list: &str, placeholders: &mut String) -> Result<Vec<TagOrField>, String> {
     let pair = |(name, text): (&str, &str)| {
-        let (label, name) = (format!("{list}.{name}"), TemplateSlot::new(name, placeholders)?);
+        let (label, name) = (format!("{list}.{name}"), TemplateSlot::new(params, name, placeholders)?);
         let (text, kind) = if list == "tags" { (text, ValueType::Tag) } else { split_type_marker(text) };
         let value = match (kind, text.parse::<f64>(), text.parse()) {
             (ValueType::OfValue, Ok(number), _) if number.is_finite() => TemplateSlot::Constant(Value::Float(number)),
             (ValueType::OfValue, _, Ok(flag)) => TemplateSlot::Constant(Value::Bool(flag)),
-            _ => TemplateSlot::new(text, placeholders)?,
+            _ => TemplateSlot::new(params, text, placeholders)?,
         };
         Ok(TagOrField { label, name, value, kind })
     };
@@ -163,12 +163,12 @@ fn is_placeholder(text: &str) -> bool {
 }
 
 impl TemplateSlot {
-    fn new(text: &str, placeholders: &mut String) -> Result<TemplateSlot, String> {
+    fn new(params: &Params, text: &str, placeholders: &mut String) -> Result<TemplateSlot, String> {
         if is_placeholder(text) {
             placeholders.push_str(text);
             Ok(TemplateSlot::Placeholder)
         } else if text.contains("${") {
-            Template::new(text, Escape::Plain).map(TemplateSlot::Text)
+            params.template(text, Escape::Plain).map(TemplateSlot::Text)
         } else {
             Ok(TemplateSlot::Constant(text.to_owned().into()))
         }

@@ -30,9 +30,11 @@ pub const DATA_TO_KAFKA: ActionType = ActionType {
         Field::new("payload_tmpl", FieldKind::LongText, ["Value", "消息内容"],
             ["A template. Empty: the whole result as JSON.", "模板。留空则发送 JSON 格式的完整结果。"]).default(""),
         Field::new("key", FieldKind::Text, ["Key", "消息键"],
-            ["`none`, `topic`, `clientid`, `username` or a template.", "`none`、`topic`、`clientid`、`username` 或模板。"]).default("none"),
-        Field::new("strategy", FieldKind::Choice(&["random", "roundrobin", "key_dispatch", "first_key_dispatch"]), ["Partition", "分区策略"],
-            ["Only `key_dispatch` keeps the order. `first_key_dispatch` is its older name.", "只有 `key_dispatch` 保持顺序。`first_key_dispatch` 是其旧名称。"]).default("random"),
+            ["`none`, `topic`, `clientid`, `username` or a template. Not set: `clientid`, unless the strategy ignores keys.",
+             "`none`、`topic`、`clientid`、`username` 或模板。未设置时为 `clientid`，除非分区策略不使用键。"]),
+        Field::new("strategy", FieldKind::Choice(&["auto", "random", "roundrobin", "key_dispatch", "first_key_dispatch"]), ["Partition", "分区策略"],
+            ["`key_dispatch`, or `first_key_dispatch`, keeps the order of a key. `auto` does so unless the key is `none`.",
+             "`key_dispatch`（旧名称 `first_key_dispatch`）保持同一键的顺序。除非键为 `none`，`auto` 也是如此。"]).default("auto"),
         Field::new("required_acks", FieldKind::Choice(&["all_isr", "leader_only", "none"]), ["Acknowledgements", "确认方式"],
             ["The brokers that have a record when it counts as delivered.", "记录被视为已送达时，须已收到它的 broker。"]).default("all_isr"),
         Field::new("type", FieldKind::Choice(&["async", "sync"]), ["Type", "类型"],
@@ -87,19 +89,20 @@ pub(super) fn compile(
     resource: &Params,
     environment: &Environment,
 ) -> Result<Box<dyn Encoder>, String> {
+    let options = action_producer_options(params, resource)?;
     let key = match params.text("key") {
+        _ if !params.0.contains_key("key") && options.strategy == PartitionStrategy::Key => KeySource::ClientId,
         "" | "none" => KeySource::None,
         "clientid" => KeySource::ClientId,
         "topic" => KeySource::Topic,
         "username" => KeySource::Username,
-        text => KeySource::Template(Template::new(text, Escape::Plain)?),
+        text => KeySource::Template(params.template(text, Escape::Plain)?),
     };
-    let options = action_producer_options(params, resource)?;
     if options.strategy == PartitionStrategy::Key && matches!(key, KeySource::None) {
         return Err("key_dispatch needs a key".into());
     }
     let name = params.text("topic").trim();
-    let (topic, mut sample) = (Template::new(name, Escape::Plain)?, Vec::new());
+    let (topic, mut sample) = (params.template(name, Escape::Plain)?, Vec::new());
     topic.render(&Value::Missing, &mut sample).and_then(|()| check_topic(&sample))?;
     Ok(Box::new(KafkaEncoder {
         cluster: cluster_from_config(resource, environment).ok(),
@@ -108,12 +111,12 @@ pub(super) fn compile(
         topic,
         allows_internal_topic: name.starts_with('_'),
         key,
-        value: Template::new(params.text("payload_tmpl"), Escape::Body)?,
+        value: params.template(params.text("payload_tmpl"), Escape::Body)?,
         headers: Headers::compile(params)?,
     }))
 }
 
-fn action_producer_options(params: &Params, resource: &Params) -> Result<ProducerOptions, String> {
+pub(super) fn action_producer_options(params: &Params, resource: &Params) -> Result<ProducerOptions, String> {
     Ok(ProducerOptions {
         acks: match params.text("required_acks") {
             "none" if params.is_at_least_once() => {
@@ -125,6 +128,7 @@ fn action_producer_options(params: &Params, resource: &Params) -> Result<Produce
         },
         strategy: match params.text("strategy") {
             "random" => PartitionStrategy::Random,
+            "auto" if params.0.get("key").is_some_and(|key| key == "" || key == "none") => PartitionStrategy::Random,
             "roundrobin" => PartitionStrategy::RoundRobin,
             _ => PartitionStrategy::Key,
         },

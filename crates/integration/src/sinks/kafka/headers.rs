@@ -16,6 +16,7 @@ pub struct Headers {
     /// The parameter `kafka_ext_headers`: individual headers, with their names and value templates.
     single: Vec<(HeaderName, Template)>,
     is_json: bool,
+    is_strict: bool,
     has_record_id: bool,
 }
 
@@ -26,7 +27,7 @@ enum HeaderName {
 
 impl Headers {
     pub fn compile(params: &Params) -> Result<Headers, String> {
-        let template = |text: &str| Template::new(text, Escape::Plain);
+        let template = |text: &str| params.template(text, Escape::Plain);
         let collection = Some(params.text("kafka_headers").trim()).filter(|text| !text.is_empty());
         if collection.is_some_and(|text| !text.starts_with("${") || text.find('}') != Some(text.len() - 1)) {
             return Err("kafka_headers must be one placeholder, such as ${pub_props}".into());
@@ -42,6 +43,7 @@ impl Headers {
             collection: collection.map(template).transpose()?,
             single: params.rows("kafka_ext_headers").map(header).collect::<Result<_, String>>()?,
             is_json: params.text("kafka_header_value_encode_mode") == "JSON",
+            is_strict: params.is_strict(),
             has_record_id: params.is_at_least_once(),
         })
     }
@@ -62,7 +64,7 @@ impl Headers {
         for (name, value) in &self.single {
             let value = value.value(result)?;
             match name {
-                HeaderName::Constant(name) => self.write_header(name, &value, parts),
+                HeaderName::Constant(name) => self.write_header(name, &value, parts)?,
                 HeaderName::Template(name) => match name.value(result)? {
                     Value::Missing => {}
                     name => self.write_untrusted_header(&name.to_text(), &value, parts)?,
@@ -95,13 +97,13 @@ impl Headers {
         let name = name.ok_or("the name of a Kafka header is not UTF-8, or has U+0000")?;
         let is_taken = (self.has_record_id && name == RECORD_ID)
             || self.single.iter().any(|(own, _)| matches!(own, HeaderName::Constant(own) if own == name));
-        if !is_taken {
-            self.write_header(name, value, parts);
-        }
-        Ok(())
+        if is_taken { Ok(()) } else { self.write_header(name, value, parts) }
     }
 
-    fn write_header(&self, name: &str, value: &Value<'_>, parts: &mut PartWriter<'_>) {
+    fn write_header(&self, name: &str, value: &Value<'_>, parts: &mut PartWriter<'_>) -> Result<(), String> {
+        if self.is_json && self.is_strict {
+            value.check_utf8().map_err(|fault| fault.to_string())?;
+        }
         match (value, self.is_json) {
             (Value::Missing, _) | (Value::Object(_) | Value::Array(_), false) => {}
             (_, true) => {
@@ -113,5 +115,6 @@ impl Headers {
                 parts.write_part(&value.to_text());
             }
         }
+        Ok(())
     }
 }

@@ -26,7 +26,7 @@ fn config(kind: &ResourceType, changes: Json) -> Result<Params, String> {
 
 /// Returns `TOPIC KEY VALUE NAME=VALUE…` for a message that came from the Kafka topic `in`.
 fn encoded(changes: Json, payload: &str) -> Result<String, String> {
-    let params = merged(json!({"$resource": "r", "topic": "t", "payload_tmpl": "v"}), changes);
+    let params = merged(json!({"$resource": "r", "topic": "t", "payload_tmpl": "v", "key": "none"}), changes);
     let config = config(&BRIDGE_KAFKA, json!({}))?;
     let encoder = action::compile(&params.complete(all_action_fields(&DATA_TO_KAFKA))?, &config, &environment())?;
     let publisher = OriginMarker::new(&resource::servers(&config)?).publisher("in");
@@ -60,7 +60,7 @@ fn a_record_has_its_topic_key_value_and_headers() {
     let mixed = r#"{"h": {"a": "x", "b": 1, "c": {}}}"#;
     for (params, payload, expected) in [
         (json!({"payload_tmpl": ""}), "p", r#"t - {"payload":"p"}"#),
-        (json!({"key": "clientid", "topic": "in.${payload}"}), "x", "in.x ann v"),
+        (json!({"key": null, "topic": "in.${payload}"}), "x", "in.x ann v"),
         (json!({"key": "topic", "strategy": "first_key_dispatch"}), "", "t a/b v"),
         (json!({"key": "username", "kafka_headers": all}), "", "t - v"),
         (json!({"key": "k${payload}"}), "1", "t k1 v"),
@@ -83,11 +83,24 @@ fn a_record_has_its_topic_key_value_and_headers() {
 }
 
 #[test]
+fn a_key_chooses_the_partition_unless_the_action_names_a_strategy() {
+    use connectors::kafka::PartitionStrategy::{Key, Random};
+    for (given, expected) in
+        [(json!({}), Key), (json!({"key": "none"}), Random), (json!({"strategy": "random"}), Random)]
+    {
+        let params = merged(json!({"$resource": "r", "topic": "t"}), given).complete(all_action_fields(&DATA_TO_KAFKA));
+        let options = action::action_producer_options(&params.unwrap(), &config(&BRIDGE_KAFKA, json!({})).unwrap());
+        assert_eq!(options.unwrap().strategy, expected);
+    }
+}
+
+#[test]
 fn a_wrong_action_or_value_is_refused_with_its_cause() {
     for (params, payload, expected) in [
         (json!({"topic": "a/${payload}"}), "x", "a Kafka topic has"),
         (json!({"topic": "${payload}"}), "..", "a Kafka topic has"),
         (json!({"topic": "${payload}"}), "_schemas", "would begin"),
+        (json!({"topic": "t.${payload.site}"}), "{}", "has no value"),
         (json!({"topic": "in"}), "", "would loop"),
         (json!({"strategy": "key_dispatch"}), "", "needs a key"),
         (json!({"required_acks": "none", "delivery": "at_least_once"}), "", "cannot be none"),

@@ -4,6 +4,7 @@ use rules::{Escape, Object, Template, Value};
 use serde_json::Value as Json;
 
 use super::bson::{self, BsonTypeResult, DEPTH_MAX, OBJECT_ID};
+use crate::form::Params;
 use crate::record_id::RecordId;
 
 /// Marks a JSON string, as its first character, as standing for placeholders that had no quotes in the template.
@@ -37,7 +38,7 @@ pub(super) enum TemplateNode {
 }
 
 impl DocumentTemplate {
-    pub fn new(text: &str) -> Result<DocumentTemplate, String> {
+    pub fn new(text: &str, params: &Params) -> Result<DocumentTemplate, String> {
         if text.trim().is_empty() {
             return Ok(DocumentTemplate::WholeResult);
         }
@@ -45,7 +46,7 @@ impl DocumentTemplate {
         let id = json.get("_id").map_or(IdOrigin::Added, |id| {
             if id.to_string().contains("${record_id}") { IdOrigin::OfRecord } else { IdOrigin::Other }
         });
-        match TemplateNode::new(&json)? {
+        match TemplateNode::new(&json, params)? {
             TemplateNode::Object(members) => Ok(DocumentTemplate::Members(members, id)),
             TemplateNode::Unquoted(template) if text.trim().rfind("${") == Some(0) && text.trim().ends_with('}') => {
                 Ok(DocumentTemplate::Placeholder(template))
@@ -54,7 +55,7 @@ impl DocumentTemplate {
         }
     }
 
-    /// Writes a missing value as `null` instead of the text `undefined`. Within a longer text it stays `undefined`.
+    /// Writes a missing value as `null` instead of the text `undefined`. That does not hold within a longer text.
     pub fn with_null_for_missing(mut self) -> DocumentTemplate {
         match &mut self {
             DocumentTemplate::WholeResult => return DocumentTemplate::WholeResultWithNull,
@@ -80,7 +81,9 @@ impl DocumentTemplate {
             match self {
                 DocumentTemplate::WholeResult => bson::write_object_members(as_object(result)?, depth, out),
                 DocumentTemplate::WholeResultWithNull => {
-                    bson::write_object_members(as_object(&missing_as_null(result))?, depth, out)
+                    let mut result = result.clone();
+                    result.replace_missing();
+                    bson::write_object_members(as_object(&result)?, depth, out)
                 }
                 DocumentTemplate::Members(members, _) => write_members(members, result, depth, out),
                 DocumentTemplate::Placeholder(template) => {
@@ -96,12 +99,12 @@ impl DocumentTemplate {
 }
 
 impl TemplateNode {
-    fn new(json: &Json) -> Result<TemplateNode, String> {
+    fn new(json: &Json, params: &Params) -> Result<TemplateNode, String> {
         let member = |(name, value): (&String, &Json)| {
             if name.contains("${") {
                 return Err("a key cannot have a placeholder".to_owned());
             }
-            Ok((bson::check_key(name.as_bytes())?.to_owned(), TemplateNode::new(value)?))
+            Ok((bson::check_key(name.as_bytes())?.to_owned(), TemplateNode::new(value, params)?))
         };
         Ok(match json {
             Json::Null => TemplateNode::Constant(Value::Null),
@@ -111,11 +114,13 @@ impl TemplateNode {
             }
             Json::String(text) => match text.strip_prefix(UNQUOTED) {
                 // A record id that has only decimal digits must stay a string, and not become a number.
-                Some(text @ "${record_id}") => TemplateNode::Quoted(Template::new(text, Escape::Plain)?),
-                Some(text) => TemplateNode::Unquoted(Template::new(text, Escape::Plain)?),
-                None => TemplateNode::Quoted(Template::new(text, Escape::Plain)?),
+                Some(text @ "${record_id}") => TemplateNode::Quoted(params.template(text, Escape::Plain)?),
+                Some(text) => TemplateNode::Unquoted(params.template(text, Escape::Plain)?),
+                None => TemplateNode::Quoted(params.template(text, Escape::Plain)?),
             },
-            Json::Array(items) => TemplateNode::Array(items.iter().map(TemplateNode::new).collect::<Result<_, _>>()?),
+            Json::Array(items) => {
+                TemplateNode::Array(items.iter().map(|item| TemplateNode::new(item, params)).collect::<Result<_, _>>()?)
+            }
             Json::Object(members) => TemplateNode::Object(members.iter().map(member).collect::<Result<_, _>>()?),
         })
     }
@@ -174,18 +179,6 @@ fn with_placeholder_value<T>(
     write(value.as_bytes().and_then(Value::from_json).as_ref().unwrap_or(&value))
 }
 
-/// Replaces all missing values by `null`. The recursion is safe, because rules limit the depth of their values.
-fn missing_as_null<'a>(value: &'a Value<'a>) -> Value<'a> {
-    match value {
-        Value::Missing => Value::Null,
-        Value::Array(items) => Value::array(items.iter().map(missing_as_null)),
-        Value::Object(object) => {
-            Value::Object(object.iter().map(|(name, member)| (name.into(), missing_as_null(member))).collect())
-        }
-        other => other.clone(),
-    }
-}
-
 fn as_object<'a>(value: &'a Value<'a>) -> Result<&'a Object<'a>, &'static str> {
     if let Value::Object(object) = value { Ok(object) } else { Err("the document is not a JSON object") }
 }
@@ -231,8 +224,11 @@ mod tests {
 
     fn written(template: &str, value: Value<'_>) -> Result<(Document, bool), String> {
         let mut out = Vec::new();
-        let has_own_id =
-            DocumentTemplate::new(template)?.write(&Value::object([("v", value)]), RecordId([7; 12]), &mut out)?;
+        let has_own_id = DocumentTemplate::new(template, &Params::default())?.write(
+            &Value::object([("v", value)]),
+            RecordId([7; 12]),
+            &mut out,
+        )?;
         Ok((Document::from_reader(&*out).unwrap(), has_own_id))
     }
 
@@ -241,14 +237,15 @@ mod tests {
         let result = Value::object([("v", Value::Missing), ("n", Value::Int(1))]);
         for (template, expected) in [
             ("", doc! {"n": 1, "v": null}),
-            (r#"{"a": [${v}, "${x}", "-${v}", "${n}"]}"#, doc! {"a": [null, null, "-undefined", "1"]}),
+            (r#"{"a": [${v}, "${x}", "-${n}", "${n}"]}"#, doc! {"a": [null, null, "-1", "1"]}),
         ] {
-            let (template, mut out) = (DocumentTemplate::new(template).unwrap(), Vec::new());
+            let (template, mut out) = (DocumentTemplate::new(template, &Params::default()).unwrap(), Vec::new());
             template.with_null_for_missing().write(&result, RecordId([7; 12]), &mut out).unwrap();
             let mut document = Document::from_reader(&*out).unwrap();
             document.remove("_id");
             assert_eq!(document, expected);
         }
+        assert!(written(r#"{"a": "-${v}"}"#, Value::Missing).unwrap_err().contains("has no value"));
     }
 
     #[test]

@@ -177,7 +177,8 @@ struct MqttForwardEncoder {
 fn compile(params: &Params, resource: &Params, environment: &Environment) -> Result<Box<dyn Encoder>, String> {
     let dialect = params.dialect();
     let template = |name, escape| -> Result<Template, String> {
-        let template = Template::new_in(dialect, params.text(name), escape).map_err(|why| format!("{name}: {why}"))?;
+        let template =
+            params.template_in(dialect, params.text(name), escape).map_err(|why| format!("{name}: {why}"))?;
         Ok(if dialect.is_classic() { template } else { template.hiding_missing_values() })
     };
     let given = |name| Some(params.scalar(name)).filter(|text| !text.is_empty());

@@ -53,7 +53,7 @@ pub(super) struct ObjectLineEncoder {
 impl ObjectLineEncoder {
     pub fn new(params: &Params) -> Result<ObjectLineEncoder, String> {
         let template =
-            |name, escape| Template::new(params.text(name).trim(), escape).map_err(|why| format!("{name}: {why}"));
+            |name, escape| params.template(params.text(name).trim(), escape).map_err(|why| format!("{name}: {why}"));
         let templates = ObjectLineEncoder {
             folder: template("key", Escape::UrlPath)?,
             line: template("payload_tmpl", Escape::Body)?,

@@ -36,9 +36,9 @@ impl RabbitEncoder {
             },
             exchange: exchange.to_owned(),
             exchange_type: params.text("exchange_type").to_owned(),
-            routing_key: Template::new(routing_key, Escape::Plain)?,
+            routing_key: params.template(routing_key, Escape::Plain)?,
             key_begins_with_value: routing_key.starts_with("${"),
-            payload: Template::new(params.text("payload_tmpl"), Escape::Body)?,
+            payload: params.template(params.text("payload_tmpl"), Escape::Body)?,
         };
         templates.write_routing_key(&Value::Missing, &mut Vec::new())?;
         Ok(templates)

@@ -3,6 +3,7 @@
 use rules::{Escape, Template, Value};
 
 use crate::component::{Encoder, ResultOrigin};
+use crate::form::Params;
 use crate::sinks::data::{Format, PartWriter};
 
 /// The Redis commands that an action must not run, grouped by the reason.
@@ -27,8 +28,8 @@ pub(super) struct Command {
 }
 
 impl Command {
-    pub fn new(text: &str) -> Result<Command, String> {
-        let mut words = text.split_ascii_whitespace();
+    pub fn new(params: &Params) -> Result<Command, String> {
+        let mut words = params.text("cmd").split_ascii_whitespace();
         let name = words.next().ok_or("the command is empty")?.to_ascii_uppercase();
         if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)) {
             return Err("the first word must be the name of a command, without a placeholder".into());
@@ -41,7 +42,8 @@ impl Command {
             return Err(format!("the script of {name} and its number of keys cannot have a placeholder"));
         }
         // Only an argument with quotes is treated as JSON. Without quotes, braces are a Redis hash tag.
-        let template = |word: &str| Template::new(word, if word.contains('"') { Escape::Body } else { Escape::Plain });
+        let template =
+            |word: &str| params.template(word, if word.contains('"') { Escape::Body } else { Escape::Plain });
         Ok(Command { name, arguments: words.map(template).collect::<Result<_, _>>()? })
     }
 }
@@ -59,9 +61,23 @@ mod tests {
     use super::*;
     use crate::sinks::data::PartReader;
 
+    fn compile(text: &str) -> Result<Command, String> {
+        Command::new(&Params([("cmd".to_owned(), text.into())].into_iter().collect()))
+    }
+
+    #[test]
+    fn a_missing_value_is_null_in_json_and_an_error_elsewhere() {
+        let encode = |text| {
+            let (result, mut data) = (Value::object([("a", Value::Missing)]), Vec::new());
+            compile(text)?.encode(&result, &ResultOrigin::default(), &mut data).map(|()| data)
+        };
+        assert!(encode(r#"SET k {"a":"${a}"}"#).unwrap().ends_with(br#"{"a":null}"#));
+        assert!(encode("SET k ${a}").unwrap_err().contains("${a} has no value"));
+    }
+
     #[test]
     fn a_value_stays_within_its_argument() {
-        let command = Command::new("hset {${a}:${a}}\n ${empty}  {\"a\":\"${a}\"}").unwrap();
+        let command = compile("hset {${a}:${a}}\n ${empty}  {\"a\":\"${a}\"}").unwrap();
         let (result, mut data) = (Value::object([("a", "x \"\n".into()), ("empty", "".into())]), Vec::new());
         command.encode(&result, &ResultOrigin::default(), &mut data).unwrap();
         let words = Vec::from_iter(PartReader::new(Format::Redis, &data).unwrap().map(String::from_utf8_lossy));
@@ -79,8 +95,8 @@ mod tests {
             ("EVAL return(${a}) 0", "the script"),
             ("FCALL store ${n} k", "number of keys"),
         ] {
-            assert!(Command::new(text).err().unwrap().contains(error), "{text}");
+            assert!(compile(text).err().unwrap().contains(error), "{text}");
         }
-        assert!(Command::new("FCALL store 1 ${k}").and(Command::new("TS.ADD ${k} * 1")).is_ok());
+        assert!(compile("FCALL store 1 ${k}").and(compile("TS.ADD ${k} * 1")).is_ok());
     }
 }

@@ -47,7 +47,7 @@ pub(super) fn compile<T: SqlDatabase>(
     let source = |(template, place): (String, ParameterPosition)| {
         let name = template.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
         if name.is_none_or(|name| name.contains(['}', '\n'])) {
-            return Template::new(&template, Escape::Body).map(ParameterSource::Text);
+            return params.template(&template, Escape::Body).map(ParameterSource::Text);
         }
         values += &template;
         Ok(ParameterSource::Value(place))
@@ -55,7 +55,7 @@ pub(super) fn compile<T: SqlDatabase>(
     Ok(Box::new(SqlEncoder::<T> {
         latest: CurrentStatement { statement, placeholders, id_places },
         parameters: parameters.into_iter().map(source).collect::<Result<_, _>>()?,
-        values: Template::new(&values, Escape::Plain)?,
+        values: params.template(&values, Escape::Plain)?,
         is_missing_null: params.flag("sql_insert_null"),
         target: PhantomData,
     }))

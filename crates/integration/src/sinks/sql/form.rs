@@ -24,7 +24,7 @@ pub(super) const SQL: Field = Field::new("sql", FieldKind::LongText, ["Statement
     .default("INSERT INTO messages (clientid, topic, payload) VALUES (${clientid}, ${topic}, ${payload})").required();
 #[rustfmt::skip]
 pub const INSERT_NULL: Field = Field::new("sql_insert_null", FieldKind::Flag, ["Missing is NULL", "缺失值写为 NULL"],
-    ["A missing value becomes NULL instead of the text `undefined`.", "缺失的值写为 NULL，而不是文本 `undefined`。"]).default("false");
+    ["A missing value becomes NULL instead of the text `undefined`.", "缺失的值写为 NULL，而不是文本 `undefined`。"]).default("true").advanced();
 #[rustfmt::skip]
 pub(super) const INSERT_MODE: Field = Field::new("insert_mode", FieldKind::Choice(&["async", "sync"]), ["Mode", "写入模式"],
     ["With `sync` the PUBACK waits for the first answer of the database.", "`sync` 表示 PUBACK 等待数据库的首次应答。"]).default("async");

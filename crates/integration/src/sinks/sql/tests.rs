@@ -123,7 +123,7 @@ fn a_statement_that_cannot_be_safe_is_refused() {
 fn a_record_has_each_value_with_its_type() {
     let sql = r#"call p(${p.n}, '${p.n}', 'it''s ${p.t}', '{"t": "${p.t}"}', ${p.list}, '${p.null}', ${none})"#;
     let data = record::<Fake>(sql, r#"{"n": 21.3, "t": "\"", "list": [65], "null": null}"#);
-    let values = json!([21.3, "21.3", "it's \"", r#"{"t": "\""}"#, [65], null, "undefined"]).to_string();
+    let values = json!([21.3, "21.3", "it's \"", r#"{"t": "\""}"#, [65], null, null]).to_string();
     assert_eq!(
         SqlSink::new(Arc::new(Fake), 1).describe(&data),
         json!({"target": "call p($1, $2, $3, $4, $5, $6, $7)", "payload": values})
