@@ -172,8 +172,10 @@ fn stop_with_hanging_syncs(node: &mut Node) -> PathBuf {
 }
 
 #[test]
-fn the_change_of_an_operator_is_confirmed_after_its_sync_and_a_retained_message_if_a_setting_says_so() {
+fn the_change_of_an_operator_and_a_retained_message_are_confirmed_after_their_sync() {
     let mut node = Node::new();
+    // A line of release 0.6.
+    fs::write(node.root.join("etc/plugins/emqx_retainer.conf"), "retainer.sync_before_ack = false\n").unwrap();
     let switch = with_hanging_syncs(&mut node);
     node.start().ctl(&["users", "add", "ann", "secret"]).ok();
     let waits_for_the_sync = |what: &(dyn Fn() + Sync), is_applied: &dyn Fn() -> bool| {
@@ -191,7 +193,6 @@ fn the_change_of_an_operator_is_confirmed_after_its_sync_and_a_retained_message_
     waits_for_the_sync(&|| _ = node.ctl(&["users", "del", "ann"]).ok(), &|| {
         !node.ctl(&["users", "list"]).ok().contains("ann")
     });
-    node.ctl(&["conf", "set", "retainer.sync_before_ack", "true"]).ok();
     waits_for_the_sync(&|| node.client("p").retain("t", "1"), &|| node.retained() == ["t"]);
 }
 

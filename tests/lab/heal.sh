@@ -42,7 +42,8 @@ shape() { # NAME SECONDS HOST-THAT-NOTICES CUT...
 	shift 4
 	for cut in "$@"; do $NET $cut; done
 	until_ok 60 sees_less $notices || fail "$notices does not notice: $what"
-	for h in s1 s5; do on $h mosquitto_pub -h 127.0.0.1 -t "w/$what/$round/$h" -m "of $h" -r -q 1; done
+	# QoS 0 needs no quorum.
+	for h in s1 s5; do on $h mosquitto_pub -h 127.0.0.1 -t "w/$what/$round/$h" -m "of $h" -r; done
 	sleep "$secs"
 	$NET heal
 	began=$(now)

@@ -26,7 +26,8 @@ for cut in "partition s1 s2,s3" "oneway s1 s2,s3"; do
 	all_see "s2 s3" "$(status $n2 $n3 -- $n1)"
 	arrives s1 s1
 	arrives s2 s3
-	retain s1 "r/${cut%% *}/1" minority
+	# Without a quorum only QoS 0 is retained.
+	on s1 mosquitto_pub -h 127.0.0.1 -t "r/${cut%% *}/1" -r -m minority
 	retain s3 "r/${cut%% *}/3" majority
 	$NET heal
 	all_see "s1 s2 s3" "$whole"

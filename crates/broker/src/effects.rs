@@ -46,6 +46,17 @@ pub enum Completion {
     Later,
 }
 
+/// The event for which the acknowledgement of a retained message waits (ADR 0169).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RetainedWait {
+    /// The write, after which the message survives the end of the process.
+    Write,
+    /// The sync of this node's disk.
+    Sync,
+    /// That sync, and the receipt of a second node. The value is `session_quorum_wait`.
+    Receipt(Option<std::time::Duration>),
+}
+
 /// The shards and nodes that must have learned this shard's routes before a wait for route synchronization ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RouteSyncScope {
@@ -244,7 +255,18 @@ pub trait StorageEffects {
     /// Retains a message, or deletes the retained message of its topic if the payload is empty. If the write has to reach
     /// the disk first, [`crate::Shard::on_hold_released`] is called with the ticket. For a will, `at` is its timestamp. Returns
     /// the timestamp of the write, or `None` if the message is refused or a later one is already retained.
-    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Completion, Option<Stamp>);
+    fn retain(
+        &mut self,
+        message: &Message,
+        at: Option<Stamp>,
+        ticket: Ticket,
+        wait: RetainedWait,
+    ) -> (Completion, Option<Stamp>);
+
+    /// True if the cluster has other nodes, all of which give receipts. Only then is there a [`RetainedWait::Receipt`].
+    fn needs_receipts(&self) -> bool {
+        false
+    }
 
     /// The stamp of the last write or deletion of a retained topic.
     fn retained_stamp(&self, topic: &str) -> Option<Stamp>;

@@ -21,7 +21,7 @@ pub use cluster::Stamp;
 pub use config::{SessionDurability, Zone};
 pub use effects::{
     AllowedPackets, Completion, ConnectionEffects, Effects, InterestChange, NodeEffects, ObserverEffects, PeerEffects,
-    Pressure, RouteSyncScope, StorageEffects, Ticket,
+    Pressure, RetainedWait, RouteSyncScope, StorageEffects, Ticket,
 };
 pub use model::access::mountpoint::fill_mountpoint;
 pub use model::delayed::target_topic as delayed_target;

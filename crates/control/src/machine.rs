@@ -14,6 +14,7 @@ mod notes;
 mod own_entries;
 mod peer_tables;
 mod peers;
+mod receipts;
 mod replica_view;
 mod returns;
 mod sync;
@@ -70,6 +71,7 @@ impl<D: Driver> Control<D> {
         let mut control = Control { node, fx, admission, replica_view: None, periodic_at: 0 };
         control.update_admission();
         control.update_replica_view(true);
+        control.update_need_of_receipts();
         Ok(control)
     }
 
@@ -99,7 +101,10 @@ impl<D: Driver> Control<D> {
         let now = self.fx.driver.now().at;
         // A shard does not report that it sees the latest routes, so the machine polls.
         let latest = now + if self.fx.is_waiting_for_shards() { 1 } else { SLEEP_MAX_MS };
-        [self.node.wake_at(), self.fx.holders.wake_at().map(|at| at.0)].into_iter().flatten().fold(latest, u64::min)
+        [self.node.wake_at(), self.fx.holders.wake_at().map(|at| at.0), self.fx.receipts.wake_at(now)]
+            .into_iter()
+            .flatten()
+            .fold(latest, u64::min)
     }
 
     /// Runs the timers, sends what the inputs have queued, and applies the changes of the members.
@@ -110,6 +115,7 @@ impl<D: Driver> Control<D> {
             self.periodic_at = now.at;
             self.ask_for_missing_lanes();
         }
+        self.advance_receipts(now);
         if self.has_queued_handoffs() {
             // Send pending table changes first: a client id claim must precede the handoff messages about that client id.
             self.node.expire(now, &mut self.fx);
@@ -130,6 +136,9 @@ impl<D: Driver> Control<D> {
     #[must_use]
     pub fn finish_turn(&mut self, turn: &Turn) -> Option<WipeReason> {
         self.update_replica_view(turn.members_may_differ);
+        if turn.members_may_differ {
+            self.update_need_of_receipts();
+        }
         self.update_admission();
         let wipe = self.fx.deferred.wipe.take().inspect(|why| self.log_wipe(why));
         self.start_requested_syncs();

@@ -2,14 +2,16 @@
 
 use std::hash::BuildHasher;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker::routing::routes::{Change, Destination, GroupCount, RouteDemand};
 use broker::sessions::handoff::owners::OwnerTable;
 use broker::sessions::handoff::registry::AbsenceReason;
 use broker::{InterestChange, RouteSyncScope, Shard, Stamp, Ticket};
 use cluster::{Incarnation, NodeId};
+use consensus::CommitOutlook;
 use foldhash::fast::FixedState;
-use mqtt::Now;
+use mqtt::{Now, Reason};
 
 /// A message of the control machine to a shard.
 #[derive(Clone, Debug)]
@@ -42,6 +44,10 @@ pub enum ShardInput {
     Exclusive { ticket: Ticket, granted: Vec<bool> },
     /// A client has lost an exclusive filter.
     ExclusiveEnded { ticket: Ticket, filter: Arc<str> },
+    /// A new value of [`broker::StorageEffects::needs_receipts`].
+    ReceiptsNeeded(bool),
+    /// Retained messages are as safe as their acknowledgements demand, or are refused.
+    Retained(Vec<Ticket>, Reason),
 }
 
 impl ShardInput {
@@ -63,7 +69,10 @@ impl ShardInput {
             Self::Exclusive { ticket, ref granted } => shard.on_exclusive_answered(ticket, granted, now, fx),
             Self::ExclusiveEnded { ticket, ref filter } => shard.end_exclusive_subscription(ticket, filter, fx),
             Self::Named(peer, _, id) => shard.handle_peer_identity(peer, id.prefix_u64()),
-            Self::AwaitFlush(_) | Self::AskAlive(_) => {}
+            Self::Retained(ref tickets, reason) => {
+                tickets.iter().for_each(|it| shard.on_hold_released(*it, reason, now, fx))
+            }
+            Self::AwaitFlush(_) | Self::AskAlive(_) | Self::ReceiptsNeeded(_) => {}
         }
     }
 }
@@ -94,8 +103,10 @@ pub enum ShardNotification {
     AskExclusive { client: Arc<str>, filters: Vec<Arc<str>>, ticket: Ticket },
     /// Releases an exclusive filter.
     GiveBack { filter: Box<str>, ticket: Ticket },
-    /// A retained message was written.
-    Retained { topic: Box<str>, stamp: Stamp },
+    /// A retained message was written. A ticket asks for [`ShardInput::Retained`], and comes with its `session_quorum_wait`.
+    Retained { topic: Box<str>, stamp: Stamp, waiter: Option<(Ticket, Option<Duration>)> },
+    /// A new value of [`broker::replica::Replicas::quorum`].
+    Quorum(Option<(CommitOutlook, usize)>),
     /// The answer to [`ShardInput::AskAlive`].
     Alive { peer: Destination },
     /// This shard's data lane to a peer has lost its connection.

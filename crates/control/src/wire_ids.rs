@@ -48,6 +48,8 @@ pub const REQUEST_SYNC: u16 = 1;
 pub const REQUEST_API: u16 = 2;
 /// Request for the receiver's [`crate::HandoffStatus`]. The answer is one byte.
 pub const REQUEST_HANDOFF_STATUS: u16 = 3;
+/// Request to store the records in the body. The empty answer is a *receipt*: the receiver has synced them. Since release 0.7.
+pub const REQUEST_RECEIPT: u16 = 4;
 
 /// The kind of a forwarded message on a data lane. Frames of a kind that only later versions know are skipped.
 pub const FRAME_FORWARD: u8 = KIND_MIN;

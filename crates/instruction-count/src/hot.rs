@@ -191,7 +191,13 @@ impl PeerEffects for MemoryEffects {
 impl StorageEffects for MemoryEffects {
     broker::stubs!(store_delayed, await_sessions_stored);
 
-    fn retain(&mut self, _: &Message, _: Option<Stamp>, _: Ticket) -> (Completion, Option<Stamp>) {
+    fn retain(
+        &mut self,
+        _: &Message,
+        _: Option<Stamp>,
+        _: Ticket,
+        _: broker::RetainedWait,
+    ) -> (Completion, Option<Stamp>) {
         (Completion::Over, None)
     }
 

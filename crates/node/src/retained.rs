@@ -77,10 +77,6 @@ impl RetainedStore {
         Some(stamp)
     }
 
-    pub(crate) fn syncs_before_ack(&self) -> bool {
-        self.retained.rules().syncs
-    }
-
     /// Replaces the settings for retained messages.
     pub fn set_rules(&mut self, rules: Retainer) {
         self.retained.set_rules(rules);

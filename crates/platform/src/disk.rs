@@ -281,8 +281,10 @@ impl UnsyncedWrites {
     /// Syncs all committed changes.
     fn sync(&mut self, store: &Store, status: &DiskThreadState) -> Result<(), StoreError> {
         let began = Instant::now();
+        let is_only_log = self.writes.is_empty() && !self.is_empty();
         let logged = self.log.as_mut().map_or(Ok(()), RetainedLog::sync);
-        let synced = self.commit_again(store).and_then(|()| store.sync()).and(logged);
+        let synced =
+            self.commit_again(store).and_then(|()| if is_only_log { Ok(()) } else { store.sync() }).and(logged);
         status.sync_times.lock().observe(began.elapsed(), 1);
         match &synced {
             Ok(()) => {
@@ -395,7 +397,7 @@ fn run(store: &Store, inbox: &Inbox<DiskJob>, status: &DiskThreadState) {
             store_has_caches = true;
         } else if let Some(log) = unsynced.log.as_mut().filter(|log| log.is_checkpoint_due()) {
             log.begin_checkpoint();
-        } else if is_idle && unsynced.is_empty() && store_has_caches {
+        } else if is_idle && unsynced.is_empty() && store_has_caches && synced_at.elapsed() >= SYNC_EVERY {
             store_has_caches = !store.flush_when_idle().unwrap_or_else(|error| {
                 tracing::error!(%error, "the store cannot write its memory to disk");
                 true

@@ -140,7 +140,7 @@ pub struct Replica {
     left_out: Option<(u64, u64)>,
     voter_lag: lag::VoterLag,
     /// The quorum outlook that was last sent to the shards.
-    outlook: Option<CommitOutlook>,
+    pub(crate) outlook: Option<CommitOutlook>,
     /// Disk reads for the shards, by ticket: the shard, and the shard's own number for the read. A session group also
     /// keeps the call that repeats the read at an upstream.
     fetches: BTreeMap<u64, (u16, u64, Option<Call>)>,

@@ -410,6 +410,19 @@ impl Replicas {
         self.is_divided() || self.participants[0].has_log()
     }
 
+    /// The outlook of the node as a whole, and the number of retiring members; `None` without a Raft log. A node whose own disk
+    /// is the quorum of all groups counts as alone.
+    pub fn quorum(&self, now: Now) -> Option<(consensus::CommitOutlook, usize)> {
+        use consensus::CommitOutlook::{Alone, Reachable};
+        let first = self.participants.first().filter(|it| it.mode != crate::notice::ReplicaMode::Off)?;
+        let outlook = match self.participants.iter().any(|it| it.outlook == Some(Reachable)) {
+            true if self.participants.iter().all(|it| it.group.is_only_node()) => Alone,
+            true => Reachable,
+            false => first.outlook.unwrap_or_default(),
+        };
+        Some((outlook, first.group.retiring_count(now)))
+    }
+
     /// The size of all replicas on this node.
     pub fn size(&self) -> StateSize {
         self.participants.iter().fold(StateSize::default(), |all, one| all + one.sessions().size())

@@ -62,7 +62,7 @@ quotes! {
         SPLIT_SESSIONS: "When a cluster of two splits, each side keeps messages only for the sessions and subscriptions that it knows.",
         SILENT_NODE: "After that, only QoS 1 and 2 messages wait, for persistent sessions that may still need them",
         UNNOTICED_END: "So the will of a silent connection replaces the value that its device has meanwhile published with another client id.",
-        RETAINED_ALONE: "An isolated node acknowledges them alone, and they are lost if its disk is lost.",
+        RETAINED_ALONE: "A node that is alone by right, or has no `quorum`, acknowledges a retained message from one disk. The message is lost with that disk.",
         DELAYED_ALONE: "Without `quorum`, only one node stores a delayed message. The message is lost with that disk, and a power cut can lose the messages of the last second.",
     }
     "guide/sessions.md" {

@@ -28,6 +28,8 @@ pub struct ControlIo {
     pub life: Rc<Life>,
     pub memory: Rc<MemoryGauge>,
     is_closed: bool,
+    /// True if the machine has asked for a sync in this turn.
+    pub wants_sync: bool,
     /// Effects that the world has not executed yet.
     pub effects: Vec<Call>,
     /// The bytes that the machine has written to each link in this turn.
@@ -104,6 +106,7 @@ impl control::Driver for ControlIo {
             Effect::ToShard(shard, input) => {
                 self.defer(move |world, host| world.tell_shard(host, shard, ShardMessage::Control(input)))
             }
+            Effect::SyncRecords => self.wants_sync = true,
             Effect::QueueRoute(change) => self.routes.push(change),
             Effect::PublishRoutes => self.publish_routes(),
             Effect::View(view) => self.defer(|world, host| {

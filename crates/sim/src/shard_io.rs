@@ -11,7 +11,8 @@ use broker::sessions::handoff::holders::HolderChange;
 use broker::streams::readers::Demand;
 use broker::{
     AllowedPackets, ByteChain, Completion, ConnId, ConnectionEffects, ConnectionEndCause, Event, InterestChange,
-    NodeEffects, ObserverEffects, PeerEffects, Pressure, RouteSyncScope, Stamp, StorageEffects, Ticket, delayed,
+    NodeEffects, ObserverEffects, PeerEffects, Pressure, RetainedWait, RouteSyncScope, Stamp, StorageEffects, Ticket,
+    delayed,
 };
 use cluster::{Incarnation, Now};
 use control::{Control, Driver, ShardInput, ShardNotification};
@@ -95,6 +96,7 @@ pub struct ShardIo {
     pub unconfirmed: Vec<(SessionGroup, u64, u64)>,
     /// Forwarded frames that a full lane has refused.
     pub refused: u64,
+    pub needs_receipts: bool,
 }
 
 impl ShardIo {
@@ -118,6 +120,7 @@ impl ShardIo {
             stream_readers: None,
             actions: Default::default(),
             refused: 0,
+            needs_receipts: false,
         }
     }
 
@@ -297,7 +300,13 @@ impl PeerEffects for ShardEffects<'_> {
 }
 
 impl StorageEffects for ShardEffects<'_> {
-    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Completion, Option<Stamp>) {
+    fn retain(
+        &mut self,
+        message: &Message,
+        at: Option<Stamp>,
+        ticket: Ticket,
+        wait: RetainedWait,
+    ) -> (Completion, Option<Stamp>) {
         let view = message.view();
         let stamp = at.unwrap_or_else(|| self.next_stamp());
         let store = &mut self.control.driver_mut().store;
@@ -307,15 +316,23 @@ impl StorageEffects for ShardEffects<'_> {
         };
         let Ok(Some(stamp)) = written else { return (Completion::Over, None) };
         store.write_to_disk(message, stamp);
-        if self.control.has_peers() {
-            self.io.to_control.push(ShardNotification::Retained { topic: view.topic.into(), stamp });
+        let waiter = match wait {
+            RetainedWait::Receipt(limit) if view.qos > mqtt::QoS::AtMostOnce => Some((ticket, limit)),
+            _ => None,
+        };
+        if self.control.has_peers() || waiter.is_some() {
+            self.io.to_control.push(ShardNotification::Retained { topic: view.topic.into(), stamp, waiter });
         }
         self.io.retained.push((message.clone(), Some(stamp)));
         if view.qos == mqtt::QoS::AtMostOnce {
             return (Completion::Over, Some(stamp));
         }
-        self.io.storing.push(ShardMessage::Stored(ticket));
+        self.io.storing.extend(waiter.is_none().then_some(ShardMessage::Stored(ticket)));
         (Completion::Later, Some(stamp))
+    }
+
+    fn needs_receipts(&self) -> bool {
+        self.io.needs_receipts
     }
 
     fn retained_stamp(&self, topic: &str) -> Option<Stamp> {

@@ -8,6 +8,7 @@ mod configured_passwords;
 pub mod first_password;
 pub mod import_jobs;
 pub mod latches;
+pub mod majority;
 pub(crate) mod moved_users;
 pub mod people;
 pub mod records;

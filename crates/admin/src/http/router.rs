@@ -18,6 +18,7 @@ use super::stray_tenant::RequestParts;
 use super::tenancy::{self, Denial, TENANT_BODY_BYTES_MAX};
 use super::{pages, selection, single_sign_on};
 use crate::access::closing_acl::OpenAcl;
+use crate::access::majority;
 use crate::api::topics::endpoints;
 use crate::api::{audit, security};
 use crate::audit::change::Details;
@@ -161,7 +162,10 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     let hides_constants = !request.is_administrator && concealing::is_needed_for(endpoint.path);
     let was_open = is_change && security::admits_local_strangers(&admin);
     let open_acl = if is_change { OpenAcl::before(&admin, endpoint.path, &request.namespace).await } else { None };
-    let outcome = silent::with_node_tracking(selection::call_handler(endpoint, &admin, request)).await;
+    let mut outcome = silent::with_node_tracking(selection::call_handler(endpoint, &admin, request)).await;
+    if outcome.as_ref().err().is_none_or(|refusal| is_classic && is_delete && refusal.error == "not_found") {
+        outcome = majority::confirm(&admin.node, &endpoint.method, endpoint.path).await.and(outcome);
+    }
     let closed = (was_open && !security::admits_local_strangers(&admin)).then(|| security::FIRST_LOGIN.to_owned());
     let closed = closed.into_iter().chain(open_acl.and_then(|it| it.warning(&admin.node)));
     let warnings = Vec::from_iter(closed.chain(security::warning_if_unused(&admin, stored)));

@@ -20,6 +20,7 @@ use super::request::Request;
 use super::route::Access;
 use super::routes::{Found, find_route};
 use crate::access::closing_acl::OpenAcl;
+use crate::access::majority;
 use crate::api::audit::{self, Author, ChangeMade};
 use crate::api::security::warning_if_unused;
 use crate::audit::change::Details;
@@ -180,7 +181,10 @@ async fn respond(
     let stored = stored_change(admin, &parts.method, route.path, &request).filter(|_| request.caller.tenant.is_none());
     let open_acl =
         if parts.method == Method::GET { None } else { OpenAcl::before(admin, route.path, &request.namespace).await };
-    let reply = (route.handler)(admin, request).await;
+    let mut reply = (route.handler)(admin, request).await;
+    if reply.is_ok() {
+        reply = majority::confirm(&admin.node, &parts.method, route.path).await.map_err(Error::from).and(reply);
+    }
     let mut response = if hides_constants { reply.map(Reply::without_constants) } else { reply }.into_response();
     if response.status().is_success() {
         response.extensions_mut().insert(ChangeMade);

@@ -8,6 +8,7 @@ mod delayed;
 pub(super) mod delivery;
 mod packets;
 pub(super) mod publish;
+mod retained;
 mod routes;
 mod splits;
 mod steps;

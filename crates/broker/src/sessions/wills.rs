@@ -64,7 +64,7 @@ impl Shard {
         let is_last = message.retain && fx.retained_stamp(message.topic).is_some_and(is_own);
         if is_last && !self.settings.is_delayed(message.topic) {
             let stamp = will_stamp(&message, ConnectionEnd::from_will(&will.message.0), fx);
-            self.retain(&message, stamp, &mut Default::default(), fx);
+            self.retain(&message, stamp, crate::RetainedWait::Write, &mut Default::default(), fx);
         }
     }
 
@@ -181,7 +181,8 @@ impl Shard {
                 || (is_own && self.sessions.registry.precedes_start_of_writer(known))
         });
         let stamp = will.end.retained_will_stamp(&message, known, is_last);
-        known == Some(stamp) || self.retain(&message, Some(stamp), &mut Default::default(), fx).1.is_some()
+        known == Some(stamp)
+            || self.retain(&message, Some(stamp), crate::RetainedWait::Write, &mut Default::default(), fx).1.is_some()
     }
 
     /// Lets a will from before this process replace an earlier value of its own client, and nothing else.

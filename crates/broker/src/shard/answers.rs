@@ -21,9 +21,13 @@ impl Shard {
         }
     }
 
-    /// Ends one wait that delays the acknowledgement with this ticket. An error in `reason` refuses the message.
+    /// Ends one wait that delays the acknowledgement with this ticket. An error in `reason` refuses the message, for
+    /// which no receipt has come in time.
     pub fn on_hold_released(&mut self, ticket: Ticket, reason: Reason, now: Now, fx: &mut impl Effects) {
         if let Some((slot, conn)) = self.end_ack_wait(ticket, reason, fx) {
+            if reason.is_error() {
+                self.reporter().record_drops(Some(slot), 1, model::DropReason::NoQuorum, fx);
+            }
             self.resume_after_ack(slot, conn, now, fx);
         }
     }

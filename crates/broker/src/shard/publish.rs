@@ -20,8 +20,8 @@ use crate::routing::targets::RouteCache;
 use crate::sessions::PublishAnswer;
 use crate::shard::events::Reporter;
 use crate::{
-    Completion, Directory, Effects, Event, EventKind, InvalidRewrite, PacketInput, Pressure, Profile, Rewritten, Shard,
-    Ticket,
+    Completion, Directory, Effects, Event, EventKind, InvalidRewrite, PacketInput, Pressure, Profile, RetainedWait,
+    Rewritten, Shard, Ticket,
 };
 
 impl Shard {
@@ -198,7 +198,11 @@ impl Shard {
         let mut cache = self.buffers.take_encode_cache();
         let (ticket, retained) = if !message.retain {
             (None, None)
-        } else if self.refuse_beyond_retained_limit((slot, conn), published.ticket, message, fx) {
+        } else if self.refuse_beyond_retained_limit((slot, conn), published.ticket, message, fx)
+            || (self.sessions.awaited_group(&self.clients[slot], message, fx).is_some()
+                && self.settings.retains
+                && self.postpone_until_routed(slot, published.ticket, message, &mut routes.targets, now, fx))
+        {
             self.buffers.return_encode_cache(cache);
             return 0;
         } else {
@@ -297,7 +301,11 @@ impl Shard {
         }
         let mut cache = self.buffers.take_encode_cache();
         let at = end.and_then(|end| will_stamp(message, end, fx));
-        let (ticket, retained) = if message.retain { self.retain(message, at, &mut cache, fx) } else { (None, None) };
+        let (ticket, retained) = if message.retain {
+            self.retain(message, at, self.sessions.own_retained_wait(&self.source, &self.settings, fx), &mut cache, fx)
+        } else {
+            (None, None)
+        };
         self.stats.messages_publish += 1;
         let mut routes = self.targets.relayed.take().unwrap_or_default();
         routes.token = self.rng.next_u64();
@@ -320,6 +328,7 @@ impl Shard {
         &mut self,
         message: &MessageRef<'_>,
         at: Option<Stamp>,
+        wait: RetainedWait,
         cache: &mut EncodeCache,
         fx: &mut impl Effects,
     ) -> (Option<Ticket>, Option<Stamp>) {
@@ -328,7 +337,7 @@ impl Shard {
         }
         self.stats.messages_retained += 1;
         let ticket = self.tickets.add_hold(None);
-        let (wait, stamp) = fx.retain(cache.shared_message(message), at, ticket);
+        let (wait, stamp) = fx.retain(cache.shared_message(message), at, ticket, wait);
         if wait == Completion::Over {
             self.tickets.cancel(ticket);
         }
@@ -345,8 +354,10 @@ impl Shard {
         message: &MessageRef<'_>,
         fx: &mut impl Effects,
     ) -> bool {
-        let is_refused =
-            message.qos > QoS::AtMostOnce && self.settings.retains && !fx.is_within_retained_limit(message);
+        let is_refused = message.qos > QoS::AtMostOnce
+            && self.settings.retains
+            && (!fx.is_within_retained_limit(message)
+                || self.sessions.is_too_large_to_retain(&self.clients[slot], message, fx));
         if is_refused {
             self.reporter().record_drop(Some(slot), message, DropReason::Retained, fx);
             self.clients.refuse_publish(slot, conn, ack, fx);
@@ -364,7 +375,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> (Option<Ticket>, Option<Stamp>) {
         let at = self.clients.stamp_of_late_input(slot, message.topic, &self.source, fx);
-        let (ticket, stamp) = self.retain(message, at, cache, fx);
+        let wait = self.sessions.retained_wait(&self.clients[slot], self.source.qos, fx);
+        let (ticket, stamp) = self.retain(message, at, wait, cache, fx);
         if let (QoS::ExactlyOnce, Some(stamp)) = (self.source.qos, stamp) {
             self.sessions.keep_retained_with_packet_id(slot, cache.shared_message(message), stamp);
         }

@@ -53,6 +53,7 @@ impl Shard {
     ) -> bool {
         let awaited = ack.qos2_packet_id().and_then(|_| self.sessions.routes_awaited_by(slot, now, fx));
         if awaited.is_none()
+            && self.sessions.awaited_group(&self.clients[slot], message, fx).is_none()
             && !self.sessions.delays_broadcast(message.topic, targets, &self.subscriptions, &mut self.targets, fx)
         {
             return false;

@@ -40,7 +40,7 @@ pub const COOKIES_MAX: usize = 8;
 
 /// The capability that each node has since release 0.6. A probe before a start announces none in any release.
 pub const REQUIRED_CAPABILITY: u64 = 1 << 5;
-/// The capability of a node that encrypts this connection, and keeps the secret of its cluster. Release 0.6 lacks it.
+/// The capability of a node that encrypts this connection, keeps the secret of its cluster, and gives receipts. Release 0.6 lacks it.
 pub const ENCRYPTS: u64 = 1 << 6;
 /// The last cookie of a node without `node.cookie`, and the shipped one of release 0.6. Everybody knows it, so it proves nothing.
 pub const NO_COOKIE: &[u8] = b"emqxsecretcookie";

@@ -213,18 +213,42 @@ impl Machine {
 
     pub(super) fn handle_map_records(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
         self.extend_fetch_deadline(from);
-        let Some((id, entries)) = body.split_first() else { return };
-        let Some(records) = fx.records(MapId(*id)) else { return };
+        let Some((map, count)) = self.merge_map_records(body, fx) else { return };
+        // A new write arrives as a single small record. More data means that a repair is running, so extend its deadline.
+        if count > 1 || body.len() >= CHUNK_BYTES {
+            self.repairs.extend(map, from, self.now.at);
+        }
+    }
+
+    /// Encodes the current records of the first keys for a peer, and returns the number of these keys. `None` if its lane has no
+    /// capacity for bulk data.
+    pub fn encode_map_records(
+        &self,
+        to: NodeId,
+        map: MapId,
+        keys: &[Box<[u8]>],
+        fx: &mut dyn Effects,
+    ) -> Option<(Vec<u8>, usize)> {
+        self.peers.get(&to).filter(|peer| peer.lane.capacity() > BULK_RESERVE)?;
+        let (records, mut body, mut count) = (fx.records(map)?, vec![map.0], 0);
+        while let Some(key) = keys.get(count).filter(|_| body.len() < 16 * CHUNK_BYTES) {
+            records.read(key, &mut |stamp, value| put_entry(&mut body, key, stamp, value));
+            count += 1;
+        }
+        Some((body, count))
+    }
+
+    /// Applies the encoded records of a peer. Returns their map and their number.
+    pub fn merge_map_records(&mut self, body: &[u8], fx: &mut dyn Effects) -> Option<(MapId, usize)> {
+        let (id, entries) = body.split_first()?;
+        let records = fx.records(MapId(*id))?;
         let (clock, now, mut count) = (&mut self.clock, self.now, 0);
         read_entries(entries, |key, stamp, value| {
             clock.observe(stamp, now);
             merge(records, key, stamp, value, Origin::Peer, now.unix);
             count += 1;
         });
-        // A new write arrives as a single small record. More data means that a repair is running, so extend its deadline.
-        if count > 1 || body.len() >= CHUNK_BYTES {
-            self.repairs.extend(MapId(*id), from, now.at);
-        }
+        Some((MapId(*id), count))
     }
 
     pub(super) fn send_swim(&mut self) {

@@ -18,6 +18,12 @@ impl Machine {
         self.local.secret.as_ref().map(|secret| &secret.0[..])
     }
 
+    /// True until the upgrade from release 0.6 has ended, and while the last link to some member was one of that release.
+    pub fn has_old_member(&self) -> bool {
+        self.local.secret.is_none()
+            || self.peers.iter().any(|(id, it)| !it.encrypts && self.local.members.is_member(*id))
+    }
+
     /// Makes the secret when that is due, and sends it again to the members that lack it. To be called regularly.
     pub(super) fn spread_secret(&mut self, fx: &mut dyn Effects) {
         if self.make_secret_if_due() {

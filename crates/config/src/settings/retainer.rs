@@ -20,9 +20,6 @@ settings! {
         max_payload_size: Option<usize> = nonzero(size), ["retainer.max_payload_size": ByteSize = "0"];
         /// Lifetime of a retained message that has no expiry interval of its own; 0 is forever.
         expiry_interval: Option<Duration> = nonzero(milliseconds), ["retainer.expiry_interval": IntegerOrDuration = "0"];
-        /// Syncs a retained message to this node's disk before its PUBACK, so that it survives a power cut of all nodes. Each
-        /// acknowledgement then waits for the disk.
-        syncs: bool = flag, ["retainer.sync_before_ack": Boolean = "false"];
         /// Does not deliver the empty message that clears a retained message.
         stop_publish_clear_msg: bool = flag, ["retainer.stop_publish_clear_msg": Boolean = "false"];
     }
@@ -39,7 +36,8 @@ impl Default for Retainer {
     }
 }
 
-/// Settings of EMQ X 4.4 without an effect.
+/// Settings of EMQ X 4.4 and of earlier releases without an effect.
 const IGNORED: &[Row] = rows! {
     "retainer.storage_type": OneOf["ram", "disc", "disc_only"] = "ram" => NoEffect("retained messages are in memory and on disk, on every node");
+    "retainer.sync_before_ack": Boolean = "false" => NoEffect("a retained message is synced before its PUBACK, except with session_durability = memory");
 };

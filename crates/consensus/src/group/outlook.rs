@@ -33,6 +33,16 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
+    /// True if this node is the only voter, and no other node runs.
+    pub fn is_only_node(&self) -> bool {
+        self.peers.running().next().is_none() && self.known_replicas().is_some_and(|it| it.voters == [self.replica])
+    }
+
+    /// The number of members that are down, and whose place other nodes have taken (ADR 0109).
+    pub fn retiring_count(&self, now: Now) -> usize {
+        self.peers.members().filter(|node| self.is_retiring(*node, now)).count()
+    }
+
     /// True if this node is in the leader's Raft history, and only waits for its own disk or for a snapshot before it
     /// follows.
     pub fn is_catching_up(&self, now: Now) -> bool {

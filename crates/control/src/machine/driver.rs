@@ -50,6 +50,8 @@ pub enum Effect<'a> {
         lane: u16,
     },
     ToShard(usize, ShardInput),
+    /// Syncs the records of all maps. The driver then calls `on_records_synced`.
+    SyncRecords,
     /// Queues a change of the routing table.
     QueueRoute(Change),
     /// Shows the queued changes to the shards.

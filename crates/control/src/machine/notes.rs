@@ -82,9 +82,13 @@ impl<D: Driver> Control<D> {
                 self.request_exclusive_filters(shard, &client, filters, ticket);
             }
             ShardNotification::GiveBack { filter, ticket } => self.release_exclusive_filter(shard, &filter, ticket),
-            ShardNotification::Retained { topic, stamp } => {
+            ShardNotification::Retained { topic, stamp, waiter } => {
                 self.node.announce_map_record(RETAINED, topic.as_bytes(), stamp, &mut self.fx);
+                if let Some((ticket, wait)) = waiter {
+                    self.add_to_round(RETAINED, topic.into(), wait).push((shard, ticket));
+                }
             }
+            ShardNotification::Quorum(quorum) => self.fx.receipts.quorum = quorum,
             ShardNotification::Alive { peer } => {
                 if let Some(id) = self.fx.peers.node_at(peer) {
                     let now = self.fx.driver.now();

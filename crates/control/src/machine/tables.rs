@@ -17,13 +17,14 @@ use super::exclusive::ExclusiveFilters;
 use super::handoff_queue::HandoffQueue;
 use super::own_entries::OwnEntries;
 use super::peers::{PeerState, Peers};
+use super::receipts::Receipts;
 use super::returns::PeerReturns;
 use super::sync::PendingSyncs;
 use super::sys_filters::SysFilters;
 use crate::messages::{ShardInput, home_shard_index};
 use crate::wire_ids::{
     CAST_CONNECT_LANE, CAST_HANDOFF_PIECE, CAST_MOVES, CLIENTS, EXCLUSIVE, GROUPS, HOLDERS, OWNERS, REQUEST_API,
-    REQUEST_HANDOFF_STATUS, REQUEST_SYNC, ROUTES,
+    REQUEST_HANDOFF_STATUS, REQUEST_RECEIPT, REQUEST_SYNC, ROUTES,
 };
 
 /// The receiver of a peer's answer.
@@ -41,6 +42,7 @@ pub(super) struct Tables<D> {
     pub handoffs: HandoffQueue,
     pub syncs: PendingSyncs,
     pub returns: PeerReturns,
+    pub receipts: Receipts,
     /// Pending answers as (routing table version, shard, ticket). Each is sent once all shards see that version.
     pub route_waits: Vec<(u64, usize, Ticket)>,
     /// Callers on this node that wait for the answer of another node.
@@ -74,6 +76,7 @@ impl<D: Driver> Tables<D> {
             handoffs,
             syncs,
             returns: PeerReturns::default(),
+            receipts: Receipts::default(),
             route_waits,
             requests,
             deferred,
@@ -299,6 +302,7 @@ impl<D: Driver> Effects for Tables<D> {
         match kind {
             REQUEST_SYNC => self.syncs.queue_peer_request(asked, body),
             REQUEST_HANDOFF_STATUS => self.deferred.handoff_status_requests.push(asked),
+            REQUEST_RECEIPT => self.receipts.arrived.push((asked, body.to_vec())),
             REQUEST_API => self.driver.execute(Effect::ApiRequest(asked, body)),
             // Ignore unknown requests from a newer version. The sender times out and treats the timeout as the answer.
             _ => {}
@@ -307,6 +311,7 @@ impl<D: Driver> Effects for Tables<D> {
 
     fn receive_response(&mut self, request: RequestId, answer: Result<&[u8], Cause>) {
         self.returns.receive_answer(request, answer.as_deref().ok());
+        self.receipts.receive_answer(request, answer.is_ok());
         if !self.syncs.receive_answer(request, answer)
             && let Some(reply) = self.requests.remove(&request)
         {

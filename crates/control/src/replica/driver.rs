@@ -14,14 +14,14 @@ use broker::replica::{
     BufferAnswer, DelayedCopyAnswer, DivisionRefusal, LayoutChange, Notices, ParticipantTurn, ReadRuleSource,
     Recoveries, Replicas, ReplicasOutput, RequestBatch, SessionGroup,
 };
-use broker::routing::routes::{Change, Destination};
+use broker::routing::routes::Destination;
 use cluster::NodeId;
 use config::Zones;
 use consensus::{Bytes, Capacity, Effect, Event, Fork, MemberState, NodeKey, Now, Setup, StopRisk, Uptime};
 
 use super::load::LoadMeter;
-use super::{ClusterView, ImportCounts, LeaveProgress, ReplicaMessage, ReplicaSettings, Resources};
-use crate::Reply;
+use super::{ClusterView, ImportCounts, LeaveProgress, REPLICA_ROUTES, ReplicaMessage, ReplicaSettings, Resources};
+use crate::{Reply, ShardNotification};
 
 /// Iterator over routes: each is a topic filter with the name of a node.
 pub type Routes = Box<dyn Iterator<Item = (Arc<str>, String)> + Send>;
@@ -45,6 +45,8 @@ pub struct ReplicaDriver {
     copy_queries: PendingQueries<DelayedCopyAnswer>,
     buffer_queries: PendingQueries<BufferAnswer>,
     load: LoadMeter,
+    /// The last value that the control machine has got.
+    quorum: Option<(consensus::CommitOutlook, usize)>,
     effects: VecDeque<ReplicaEffect>,
 }
 
@@ -59,8 +61,8 @@ pub enum ReplicaEffect {
     Layout(Box<LayoutChange>, Option<Fork>),
     /// Tells whether the node is about to leave. Its backup then needs the journals of the replicas that move away.
     SetLeaving(bool),
-    /// Changes of the routes. [`ReplicaMessage::RoutesVisible`] is the answer.
-    Routes(Vec<Change>),
+    /// News for the control machine. [`ReplicaMessage::RoutesVisible`] is the answer to changes of the routes.
+    Notify(ShardNotification),
     /// Notices for the shard with this number.
     Notices(usize, Notices),
     /// The replicas are gone. The reply is due when the disk has carried out all earlier effects.
@@ -83,6 +85,7 @@ impl ReplicaDriver {
             copy_queries: PendingQueries(BTreeMap::new()),
             buffer_queries: PendingQueries(BTreeMap::new()),
             load: LoadMeter::default(),
+            quorum: None,
             effects: VecDeque::new(),
         }
     }
@@ -245,6 +248,9 @@ impl ReplicaDriver {
             None => replicas.turn(now),
         };
         self.wake_at = replicas.wake_at(now);
+        if std::mem::replace(&mut self.quorum, replicas.quorum(now)) != self.quorum {
+            self.effects.push_back(ReplicaEffect::Notify(ShardNotification::Quorum(self.quorum)));
+        }
         output
     }
 
@@ -292,7 +298,10 @@ impl ReplicaDriver {
             out.push_back(ReplicaEffect::Layout(Box::new(change), import));
         }
         if !routes.is_empty() {
-            out.push_back(ReplicaEffect::Routes(routes));
+            out.push_back(ReplicaEffect::Notify(ShardNotification::LogRoutes {
+                changes: routes,
+                ticket: REPLICA_ROUTES,
+            }));
         }
         // The other shards get their notices first, so that they work in parallel with shard 0.
         let mut notify = |(shard, notices)| out.push_back(ReplicaEffect::Notices(shard, notices));

@@ -113,6 +113,10 @@ impl control::Driver for ControlIo {
                 ControlMessage::PeerLaneDialled { node, lane, made }
             }),
             Effect::ToShard(shard, input) => self.shards[shard].tell(ShardMessage::Control(input)),
+            Effect::SyncRecords => {
+                let control = shared.control.sender.clone();
+                shared.disk.sync(Box::new(move || control.send(ControlMessage::RecordsSynced)));
+            }
             Effect::QueueRoute(change) => self.interest.queue_change(change),
             Effect::PublishRoutes => _ = self.interest.publish(),
             Effect::View(view) => self.shards[0].tell(ShardMessage::Replica(ReplicaMessage::View(view))),

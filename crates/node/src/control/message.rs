@@ -39,6 +39,8 @@ pub enum ControlMessage {
     LaneOut { node: NodeId, shard: usize, made: Option<Box<OutgoingLaneConnection>> },
     /// Result of an attempt to open a data lane for a peer that cannot connect itself. `made` carries the new connection.
     PeerLaneDialled { node: NodeId, lane: u16, made: Option<Box<ControlMessage>> },
+    /// The disk thread has synced the records.
+    RecordsSynced,
     /// Tells the control thread, and then the shards, to free the spare memory left by a load peak.
     Shrink(BufferPoolPolicy),
     /// A command of another thread or task of this node.
@@ -154,6 +156,8 @@ pub enum RecordCommand {
     /// Writes records of `auth` or of features in the whole cluster; a record without a value is removed. Replies `true` once the
     /// records are on disk, or `false` immediately if the disk is stuck.
     Write { records: Vec<RecordWrite>, syncs: bool, reply: Reply<bool> },
+    /// See [`crate::Node::await_majority`].
+    AwaitMajority(Reply<Vec<NodeName>>),
     /// Writes or removes the registration of a device in the whole cluster. Answers like [`RecordCommand::Write`].
     WriteRegistration { key: Vec<u8>, value: Option<Vec<u8>>, reply: Reply<bool> },
     /// Removes a batch of expired registrations after the key `after`. Replies with the key to continue from, if any.

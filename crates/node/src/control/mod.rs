@@ -231,6 +231,7 @@ impl Control {
                 machine.reverse_lane_dialled(node, lane);
                 made.into_iter().for_each(|message| self.handle(*message));
             }
+            ControlMessage::RecordsSynced => machine.on_records_synced(),
             ControlMessage::Shrink(pools) => self.release_spare_memory(pools),
             ControlMessage::Command(command) => self.execute(command),
         }

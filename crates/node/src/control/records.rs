@@ -1,5 +1,6 @@
 //! Applies commands and expiry to the records that all nodes replicate: retained messages, users, ACL rules and bans.
 
+use auth::Lists;
 use mqtt::Message;
 
 use super::Control;
@@ -9,6 +10,11 @@ use crate::shard::message::{Reply, send_reply};
 
 /// Maximum number of expired retained messages that one command deletes.
 const EXPIRE_MAX: usize = 10_000;
+
+/// True for the records of users, accounts, tenants, rights and bans.
+fn decides_access(key: &[u8]) -> bool {
+    (Lists::owns_key(key) && !Lists::is_digest_key(key)) || key.starts_with(crate::acl_file::ACL_FILE.0.as_bytes())
+}
 
 impl Control {
     pub(super) fn execute_record_command(&mut self, command: RecordCommand) {
@@ -25,9 +31,13 @@ impl Control {
             RecordCommand::Write { records, syncs, reply } => {
                 for (key, value) in records {
                     self.machine.input(|node, now, fx| node.write_map_record(ACCESS, &key, value.as_deref(), now, fx));
+                    if syncs && decides_access(&key) {
+                        self.machine.secure_record(&key);
+                    }
                 }
                 self.reply_when_on_disk(reply, syncs);
             }
+            RecordCommand::AwaitMajority(reply) => self.machine.await_majority(reply),
             RecordCommand::WriteRegistration { key, value, reply } => {
                 self.machine
                     .input(|node, now, fx| node.write_map_record(REGISTRATIONS, &key, value.as_deref(), now, fx));

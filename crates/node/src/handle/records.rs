@@ -71,7 +71,13 @@ impl Node {
         self.control.ask(|reply| RecordCommand::Write { records, syncs: true, reply })
     }
 
-    /// The same for the frequent records of sessions. The answer does not wait for a sync, so a power cut may undo them.
+    /// Waits until a majority of the nodes has synced all users, rights and bans that [`Node::write_records`] has changed so far.
+    /// The answer is then empty. Otherwise it names the nodes that lack some of them.
+    pub fn await_majority(&self) -> oneshot::Receiver<Vec<cluster::NodeName>> {
+        self.control.ask(RecordCommand::AwaitMajority)
+    }
+
+    /// Like [`Node::write_records`], for the frequent records of sessions. The answer does not wait for a sync, so a power cut may undo them.
     pub fn write_session_records(&self, records: Vec<RecordWrite>) -> oneshot::Receiver<bool> {
         self.control.ask(|reply| RecordCommand::Write { records, syncs: false, reply })
     }

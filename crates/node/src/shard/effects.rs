@@ -16,7 +16,8 @@ use broker::sessions::handoff::holders::HolderChange;
 use broker::streams::readers::Demand;
 use broker::{
     AllowedPackets, Completion, ConnId, ConnectionEffects, ConnectionEndCause, DropReason, Drops, Event,
-    InterestChange, NodeEffects, ObserverEffects, PeerEffects, Pressure, RouteSyncScope, Stamp, StorageEffects, Ticket,
+    InterestChange, NodeEffects, ObserverEffects, PeerEffects, Pressure, RetainedWait, RouteSyncScope, Stamp,
+    StorageEffects, Ticket,
 };
 use control::lifecycle::LifecyclePhase;
 use mqtt::session::OutputBuffer;
@@ -76,6 +77,7 @@ pub struct ShardEffects {
     pub(super) notes: Vec<ShardNotification>,
     notes_sent_at: Now,
     retaining: RetainedWriteBatch,
+    pub(super) needs_receipts: bool,
     pub(super) observers: Observers,
     pub(super) reviews: PendingReviews,
     pub(super) stream_readers: Option<tokio::sync::mpsc::UnboundedSender<Demand>>,
@@ -118,6 +120,7 @@ impl ShardEffects {
             notes: Vec::new(),
             notes_sent_at: Now(0),
             retaining: RetainedWriteBatch::default(),
+            needs_receipts: false,
             observers: Observers::default(),
             reviews: PendingReviews::default(),
             stream_readers: None,
@@ -187,11 +190,14 @@ impl ShardEffects {
     }
 
     /// Sends the collected frames to the sibling shards, retained messages to the disk thread and notifications to the
-    /// control thread. Each receiver is woken once.
-    pub(super) fn send_all(&mut self, now: Now) {
+    /// control thread. Each receiver is woken once. `is_quiet` tells whether syncs may wait for more messages.
+    pub(super) fn send_all(&mut self, is_quiet: impl FnOnce() -> bool, now: Now) {
         self.send_frames();
-        let syncs = || self.shared.retained.read().syncs_before_ack();
-        self.retaining.end_turn(&self.shared.disk, syncs, &self.siblings[usize::from(self.destination.number())], now);
+        let (disk, shard) = (&self.shared.disk, &self.siblings[usize::from(self.destination.number())]);
+        if self.retaining.is_round_due(is_quiet, now, self.epoch) {
+            self.retaining.begin_round(disk, shard, &mut self.notes);
+        }
+        self.retaining.end_turn(disk, shard, now);
         if self.notes.is_empty() {
             return;
         }
@@ -471,7 +477,13 @@ impl PeerEffects for ShardEffects {
 }
 
 impl StorageEffects for ShardEffects {
-    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Completion, Option<Stamp>) {
+    fn retain(
+        &mut self,
+        message: &Message,
+        at: Option<Stamp>,
+        ticket: Ticket,
+        wait: RetainedWait,
+    ) -> (Completion, Option<Stamp>) {
         let MessageRef { topic, qos, .. } = message.view();
         let (meter, mut store) = (self.meter_of(topic), self.shared.retained.write());
         let is_admitted = meter.is_none_or(|(tenant, meter)| store.admits(tenant, &meter, &message.view()));
@@ -484,14 +496,22 @@ impl StorageEffects for ShardEffects {
         match written {
             Ok(None) => (Completion::Over, None),
             Ok(Some(stamp)) => {
+                let note = |waiter| ShardNotification::Retained { topic: topic.into(), stamp, waiter };
+                // A QoS 0 message has no acknowledgement, so nothing waits for the disk.
+                let waits = qos > QoS::AtMostOnce;
+                match wait {
+                    RetainedWait::Receipt(limit) if waits => {
+                        self.retaining.notes.push(note(Some((ticket, limit))));
+                        return (Completion::Later, Some(stamp));
+                    }
+                    RetainedWait::Sync if waits => self.retaining.unsynced.push(ticket),
+                    _ => self.retaining.add(waits.then_some(ticket)),
+                }
                 // Notify only running peers. A peer that starts later gets the retained message through anti-entropy (digest
                 // comparison).
                 if self.shared.has_peers.load(Ordering::Relaxed) {
-                    self.notes.push(ShardNotification::Retained { topic: topic.into(), stamp });
+                    self.notes.push(note(None));
                 }
-                // A QoS 0 message has no acknowledgement, so nothing waits for the disk.
-                let waits = qos > QoS::AtMostOnce;
-                self.retaining.add(waits.then_some(ticket));
                 (if waits { Completion::Later } else { Completion::Over }, Some(stamp))
             }
             Err(refused) => {
@@ -503,6 +523,10 @@ impl StorageEffects for ShardEffects {
                 (Completion::Over, None)
             }
         }
+    }
+
+    fn needs_receipts(&self) -> bool {
+        self.needs_receipts
     }
 
     fn retained_stamp(&self, topic: &str) -> Option<Stamp> {

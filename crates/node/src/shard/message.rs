@@ -76,8 +76,6 @@ pub enum ShardMessage {
     Control(ShardInput),
     /// Ends one of the waits that delay the acknowledgement with this ticket. See [`broker::Shard::release`].
     Release(Ticket, Reason),
-    /// Retained messages are committed to disk, so the acknowledgements with these tickets need not wait for them any more.
-    Retained(Vec<Ticket>),
     /// Asks for [`ShardMessage::Release`] once all session changes caused by earlier frames are on disk.
     AwaitStoring {
         from: usize,

@@ -348,7 +348,8 @@ impl Worker {
         }
         self.write_session_log();
         self.effects.latency.end_turn(self.shard.stats().messages_sent);
-        self.effects.send_all(now);
+        let is_quiet = || self.coalescing.has_quiet_crowd(now) && self.shared.coalesces_wakeups.load(Ordering::Relaxed);
+        self.effects.send_all(is_quiet, now);
         self.effects.observers.end_turn();
         self.effects.interest = None;
         more || self.effects.observers.may_follow_up

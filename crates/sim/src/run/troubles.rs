@@ -37,6 +37,8 @@ pub(super) struct HostTroubles {
     pub apart: Vec<Periods>,
     /// By session group: the node does not reach a majority of the voters and their leader, or has no copy.
     pub no_quorum: [Periods; SessionGroup::SUBGROUPS + 1],
+    /// The node is the only voter of some group.
+    pub only_voter: Periods,
     /// The node cannot commit: it is frozen, knows no running leader of some group, or has not caught up since its start.
     pub no_leader: Periods,
     pub slow_division: Periods,
@@ -231,6 +233,7 @@ impl Troubles {
             let lacks_copy = all[n].group.role == Role::Waiting || !all[n].has_routes;
             let is_cut_off = lacks_copy || !has_majority(n) || voters(n).any(is_unreached_leader);
             let (known, lacks_leader) = (&mut self.hosts[n], all[n].group.leader.as_ref().and_then(running).is_none());
+            known.only_voter.note_if(all[n].group.voters.len() == 1, now);
             let is_electing = lacks_leader && known.no_quorum[group.index()].since(now);
             known.no_quorum[group.index()].note_if(is_cut_off || is_electing, now);
             // Old frames make a node follow a leader to which it has no link yet.

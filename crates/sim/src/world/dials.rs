@@ -34,7 +34,9 @@ impl World {
             }
             Ok(Handshaken { to, dialled, dialling }) => {
                 let link = LinkId(world.new_stream([(host, Role::Control), (to, Role::Control)]));
-                for (host, dial, peer) in [(host, Some(dial), dialled), (to, None, dialling)] {
+                for (host, dial, mut peer) in [(host, Some(dial), dialled), (to, None, dialling)] {
+                    // The simulated handshake has no TLS.
+                    peer.capabilities |= cluster::bus::handshake::ENCRYPTS;
                     world.control(host, |it| it.input(|node, now, fx| node.link_up(link, dial, &peer, now, fx)));
                 }
             }

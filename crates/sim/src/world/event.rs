@@ -27,6 +27,8 @@ pub enum Event {
     ToSinkTask { host: usize, run: u64, input: SinkInput },
     /// Records are on disk. The tickets are those of the shards that wait for them. A delayed message asks for a sync.
     Stored { host: usize, run: u64, records: Vec<DiskRecord>, tickets: Vec<(usize, ShardMessage)>, is_synced: bool },
+    /// The sync that the control machine has asked for has ended. It follows the records that it covers.
+    RecordsSynced { host: usize, run: u64 },
     /// Bytes of a client reach its node; `end` closes the connection.
     ToNode { attempt: u64, bytes: Vec<u8>, end: bool },
     /// Bytes of a node reach a client; `end` closes the connection.

@@ -17,7 +17,7 @@ pub const HELD: u64 = u64::MAX;
 pub(super) fn held_until(holds: &Holds, event: &Event) -> u64 {
     match event {
         Event::ToReplica { input: ReplicaInput::Disk(job, _), .. } if holds.syncs && job.is_sync() => HELD,
-        Event::Stored { .. } if holds.syncs => HELD,
+        Event::Stored { .. } | Event::RecordsSynced { .. } if holds.syncs => HELD,
         Event::ToShard { message: ShardMessage::Routes(_), .. } => holds.routes_until,
         Event::ToShard { message: ShardMessage::Lane(..), .. } => holds.lanes_until,
         _ => 0,

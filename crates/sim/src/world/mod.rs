@@ -185,6 +185,7 @@ impl World {
             Event::Wake { host, .. }
             | Event::ToControl { host, .. }
             | Event::ToSinkTask { host, .. }
+            | Event::RecordsSynced { host, .. }
             | Event::Stored { host, .. } => Some((*host, None)),
             Event::ToShard { host, shard, .. } => Some((*host, Some(*shard))),
             Event::ToReplica { host, .. } => Some((*host, Some(0))),
@@ -229,6 +230,12 @@ impl World {
                     for (shard, ticket) in tickets {
                         self.shard_message(host, shard, ticket);
                     }
+                    self.drain(host);
+                }
+            }
+            Event::RecordsSynced { host, run } => {
+                if self.runs(host, run) {
+                    self.control(host, ::control::Control::on_records_synced);
                     self.drain(host);
                 }
             }

@@ -52,6 +52,7 @@ impl World {
             ShardMessage::Control(ShardInput::RoutesIn(ticket)) if ticket >= OUTPUT_HOLD => {
                 io.output_holds.retain(|hold| hold.ticket != ticket)
             }
+            ShardMessage::Control(ShardInput::ReceiptsNeeded(are_needed)) => io.needs_receipts = are_needed,
             ShardMessage::Control(input) => {
                 io.lanes.apply(&input);
                 process.shard_input(shard, now, |shard, now, fx| input.apply(shard, now, fx));
@@ -208,6 +209,7 @@ impl World {
         let Host { process: Some(process), disk, .. } = &mut self.hosts[host] else { return };
         let run = process.run;
         let records = std::mem::take(&mut process.control.driver_mut().store.unsynced);
+        let wants_sync = std::mem::take(&mut process.control.driver_mut().wants_sync);
         let (life, mut delayed) = (process.tasks.handle.life(), process.workers.iter().flat_map(|it| &it.io.delayed));
         let is_synced = life.replicates && delayed.any(|(_, message)| control::delayed::needs_sync(message.view().qos));
         let mut tickets = Vec::new();
@@ -215,12 +217,15 @@ impl World {
             worker.io.delayed.drain(..).for_each(|(key, message)| disk.delayed.insert(key, message, self.now, life));
             tickets.extend(worker.io.storing.drain(..).map(|ticket| (shard, ticket)));
         }
-        if !records.is_empty() || !tickets.is_empty() {
+        if !records.is_empty() || !tickets.is_empty() || wants_sync {
             let ms = if self.is_instant { self.hosts[host].sync_ms.0 } else { self.draw_ms(1..=7) };
             let last = self.queues.entry((host, self.shards, usize::MAX)).or_default();
             *last = (self.now + ms).max(*last);
             let at = *last;
             self.push(at, Event::Stored { host, run, records, tickets, is_synced });
+            if wants_sync {
+                self.push(at, Event::RecordsSynced { host, run });
+            }
         }
     }
 

@@ -3,8 +3,8 @@
 use broker::replica::{BufferAnswer, Replicas, SessionGroup};
 use broker::routing::routes::Destination;
 use consensus::{Capacity, Uptime};
-use control::replica::{AskReplica, JournalState, REPLICA_ROUTES, ReplicaEffect, ReplicaMessage, Resources};
-use control::{Reply, ShardNotification};
+use control::Reply;
+use control::replica::{AskReplica, JournalState, ReplicaEffect, ReplicaMessage, Resources};
 use futures_channel::oneshot;
 use pipeline::Time;
 use rand::RngExt;
@@ -206,10 +206,9 @@ impl World {
                 ReplicaEffect::Layout(change, _) => self.change_layout(host, *change),
                 // The simulated disk has no directory for backups.
                 ReplicaEffect::SetLeaving(_) => {}
-                ReplicaEffect::Routes(changes) => {
-                    let messages = vec![ShardNotification::LogRoutes { changes, ticket: REPLICA_ROUTES }];
+                ReplicaEffect::Notify(note) => {
                     let at = self.queue_time(host, 0, self.shards);
-                    self.push(at, Event::ToControl { host, run, shard: 0, messages });
+                    self.push(at, Event::ToControl { host, run, shard: 0, messages: vec![note] });
                 }
                 ReplicaEffect::Notices(shard, mut notices) => {
                     if self.hosts[host].holds.loses_ask_again {

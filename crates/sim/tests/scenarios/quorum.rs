@@ -23,6 +23,7 @@ mod pairs;
 pub mod placement;
 mod presence;
 mod qos0;
+mod receipts;
 mod relay_order;
 mod relays;
 mod replacing;

@@ -75,7 +75,8 @@ impl ShardSessions {
         let own = ack.qos2_packet_id().and(outbox.attachment_mut(slot)).map(|own| own.group);
         let own = own.filter(|own| outbox[*own].mode == ReplicaMode::Waiting);
         let for_routes = awaited.iter().find(|group| incomplete.contains(*group)).or(own);
-        let Some(group) = for_routes.or_else(|| self.outbox.prepare_broadcast_wait(&mut publish)) else {
+        let for_quorum = self.awaited_group(&clients[slot], &publish.message.view(), fx);
+        let Some(group) = for_routes.or(for_quorum).or_else(|| self.outbox.prepare_broadcast_wait(&mut publish)) else {
             return Some(publish);
         };
         publish.awaited = awaited.without(group.into());

@@ -144,7 +144,13 @@ impl PeerEffects for Driver {
 impl StorageEffects for Driver {
     broker::stubs!(store_delayed, await_sessions_stored);
 
-    fn retain(&mut self, message: &Message, at: Option<Stamp>, _: Ticket) -> (Completion, Option<Stamp>) {
+    fn retain(
+        &mut self,
+        message: &Message,
+        at: Option<Stamp>,
+        _: Ticket,
+        _: broker::RetainedWait,
+    ) -> (Completion, Option<Stamp>) {
         let stamp = at.unwrap_or_else(|| self.next_stamp());
         self.node.borrow_mut().retained.put(message, stamp);
         (Completion::Over, Some(stamp))

@@ -56,17 +56,16 @@ impl Worker {
             ShardMessage::Control(ShardInput::RoutesIn(REPLICA_ROUTES)) => {
                 self.send_to_replica(ReplicaMessage::RoutesVisible, now)
             }
-            ShardMessage::Control(input) => self.apply_control_input(&input, now),
+            ShardMessage::Control(input) => {
+                self.apply_control_input(&input, now);
+                if let ShardInput::Retained(tickets, reason) = input {
+                    self.release_receipts(&tickets, reason);
+                }
+            }
             ShardMessage::Release(ticket, reason) => {
                 self.shard.on_hold_released(ticket, reason, now, &mut self.effects);
                 self.release_outputs_after_write();
-                self.release_receipts(ticket, reason);
-            }
-            ShardMessage::Retained(tickets) => {
-                for ticket in tickets {
-                    self.shard.on_hold_released(ticket, Reason::Success, now, &mut self.effects);
-                }
-                self.confirm_receipts();
+                self.release_receipts(&[ticket], reason);
             }
             ShardMessage::AwaitStoring { from, ticket } => self.storing.siblings.push((from, ticket)),
             ShardMessage::ChangesStored(changes) => self.record_changes_stored(changes),

@@ -9,6 +9,7 @@ impl Worker {
             ShardInput::Masked(peer, absence) => fx.lanes.handle_peer_down(peer, absence),
             ShardInput::Unmasked(peer, incarnation) => fx.lanes.handle_peer_up(peer, incarnation),
             ShardInput::Named(peer, ref name, _) => fx.lanes.set_peer_name(peer, name.clone()),
+            ShardInput::ReceiptsNeeded(are_needed) => fx.needs_receipts = are_needed,
             ShardInput::AskAlive(peer) => fx.lanes.probe_liveness(peer),
             ShardInput::AwaitFlush(query) => fx.lanes.await_flush(query),
             ShardInput::RoutesIn(ticket) => {

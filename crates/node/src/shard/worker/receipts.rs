@@ -42,9 +42,9 @@ impl Worker {
     }
 
     /// Handles the end of a disk write. If the write failed, its receipts are dropped without a confirmation.
-    pub(super) fn release_receipts(&mut self, ticket: Ticket, reason: Reason) {
+    pub(super) fn release_receipts(&mut self, tickets: &[Ticket], reason: Reason) {
         if reason.is_error() {
-            self.receipts.retain(|receipt| !receipt.tickets.contains(&ticket));
+            self.receipts.retain(|receipt| !receipt.tickets.iter().any(|it| tickets.contains(it)));
         }
         self.confirm_receipts();
     }

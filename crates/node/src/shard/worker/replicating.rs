@@ -207,9 +207,7 @@ impl Worker {
                 ReplicaEffect::Journal(group, effects) => host.journal.queue_effects(group, effects),
                 ReplicaEffect::Layout(change, import) => host.journal.change_layout(*change, import),
                 ReplicaEffect::SetLeaving(is_leaving) => host.journal.set_leaving(is_leaving),
-                ReplicaEffect::Routes(changes) => {
-                    self.effects.notes.push(ShardNotification::LogRoutes { changes, ticket: REPLICA_ROUTES })
-                }
+                ReplicaEffect::Notify(note) => self.effects.notes.push(note),
                 ReplicaEffect::Notices(0, notices) => self.handle_replica_notifications(notices, now),
                 ReplicaEffect::Notices(shard, notices) => {
                     self.effects.siblings[shard].tell(ShardMessage::Notices(notices))

@@ -105,6 +105,7 @@ fn for_quorum(run: &Run<'_>, n: usize, messages: &[u64]) -> Option<Quote> {
     let mut groups =
         clients.map(|it| SessionGroup::subgroup_for(it.client.id.as_bytes())).chain([SessionGroup::UNDIVIDED]);
     let needs_any = own.down.is_recent(now)
+        || messages.iter().any(|number| run.history.message(*number).is_retained)
         || topics().any(|topic| topic.starts_with("late/") || (run.sink.is_some() && Rule::selects(topic)));
     let lacks_quorum = groups.any(|group| own.no_quorum[group.index()].is_recent(now))
         || (needs_any && own.no_quorum.iter().any(|periods| periods.is_recent(now)));

@@ -259,6 +259,13 @@ impl Client {
         self.publish_packet(packet::Publish { retain: true, ..publish });
     }
 
+    /// The same without waiting. Returns the packet identifier.
+    pub fn send_retained(&mut self, topic: &str, payload: &str) -> u16 {
+        let publish = packet::Publish { retain: true, ..self.new_publish(topic, payload, 1) };
+        self.send(|version, bytes| packet::Packet::Publish(publish).encode(version, bytes));
+        publish.packet_id
+    }
+
     /// Sends a retained QoS 2 message without waiting.
     pub fn send_retained_once(&mut self, id: u16, dup: bool, topic: &str, payload: &str) {
         let publish = packet::Publish { packet_id: id, dup, retain: true, ..self.new_publish(topic, payload, 2) };

@@ -214,7 +214,13 @@ impl PeerEffects for Driver {
 }
 
 impl StorageEffects for Driver {
-    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Completion, Option<Stamp>) {
+    fn retain(
+        &mut self,
+        message: &Message,
+        at: Option<Stamp>,
+        ticket: Ticket,
+        _: crate::RetainedWait,
+    ) -> (Completion, Option<Stamp>) {
         let now = self.next_stamp();
         let written = match at {
             Some(at) => (self.retained.write_at(message, at) == Ok(true)).then_some(at),
