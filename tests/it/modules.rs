@@ -106,6 +106,25 @@ fn a_retained_message_is_stored_or_refused() {
 }
 
 #[test]
+fn publishers_that_race_for_the_last_retained_topics_are_stored_or_refused() {
+    let mut node = Node::new();
+    node.set("retainer.max_retained_messages", "200");
+    node.start();
+    let mut clients = Vec::from_iter((0..8).map(|n| node.client(&n.to_string())));
+    let fill = |n: usize, client: &mut crate::client::Client| {
+        let topics = (0..50).map(|at| format!("{n}/{at}"));
+        Vec::from_iter(topics.filter(|topic| client.publish_with(topic, "x", 1, true, vec![]) != 0x97))
+    };
+    let mut taken: Vec<String> = std::thread::scope(|scope| {
+        let threads = Vec::from_iter(clients.iter_mut().enumerate().map(|(n, it)| scope.spawn(move || fill(n, it))));
+        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+    });
+    taken.sort();
+    assert!((100..=200).contains(&taken.len()), "{}", taken.len());
+    assert_eq!(node.retained(), taken);
+}
+
+#[test]
 fn http_ports_and_their_accounts_follow_their_plugins() {
     let mut node = Node::new();
     node.start();

@@ -155,9 +155,6 @@ pub trait NodeEffects {
     /// Counts a subscription of a tenant's client. False if it is new, and exceeds a limit of the tenant.
     fn admit_subscription(&mut self, client: &str, is_new: impl FnOnce() -> bool) -> bool;
 
-    /// False if retaining the message would exceed a limit of the retainer or of its tenant.
-    fn is_within_retained_limit(&self, message: &MessageRef<'_>) -> bool;
-
     /// Tells the operator what a resume has done to a session, or to its subscription with this filter.
     fn log_resume(&mut self, client: &str, filter: Option<&str>, outcome: &'static str);
 

@@ -30,9 +30,6 @@ macro_rules! stubs {
     (admit_subscription) => {
         fn admit_subscription(&mut self, _: &str, _: impl FnOnce() -> bool) -> bool { true }
     };
-    (is_within_retained_limit) => {
-        fn is_within_retained_limit(&self, _: &mqtt::MessageRef<'_>) -> bool { true }
-    };
     (log_resume) => {
         fn log_resume(&mut self, _: &str, _: Option<&str>, _: &'static str) {}
     };

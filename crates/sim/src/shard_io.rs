@@ -168,7 +168,7 @@ impl ShardEffects<'_> {
 
 impl NodeEffects for ShardEffects<'_> {
     broker::stubs!(has_complete_acl, is_banned, is_publisher_banned, is_tenant_deleted_since, login_condition);
-    broker::stubs!(count_login, limited_zone, admit_subscription, is_within_retained_limit, log_resume, report_cut_off);
+    broker::stubs!(count_login, limited_zone, admit_subscription, log_resume, report_cut_off);
     broker::stubs!(log_dropped_will, accepts_client_messages);
 
     fn epoch(&self) -> Epoch {

@@ -117,7 +117,6 @@ impl Shard {
             Ok(message)
                 if qos == QoS::ExactlyOnce
                     && self.refuse_before_dispatch((slot, conn), ack, &message, &mut Targets::default(), fx) => {}
-            Ok(message) if message.retain && self.refuse_beyond_retained_limit((slot, conn), ack, &message, fx) => {}
             Ok(message) => self.publish_reviewed_message(packet, qos, &message, now, fx),
             Err(DropReason::Intercepted) => {
                 let (reason, mark) = (Recipients::default().reason(qos), self.sessions.publish_mark());
@@ -139,12 +138,16 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let PostponedPacket { slot, ack, .. } = packet;
+        let PostponedPacket { slot, conn, ack, .. } = packet;
+        let mut cache = self.buffers.take_encode_cache();
+        let stored = if message.retain {
+            self.retain_published((slot, conn), ack, message, &mut cache, fx)
+        } else {
+            Some((None, None))
+        };
+        let Some((ticket, retained)) = stored else { return self.buffers.return_encode_cache(cache) };
         let (mut publisher, mut unused) = (self.clients[slot].publisher.take(), RouteCache::default());
         let routes = publisher.as_mut().map_or(&mut unused, |publisher| &mut publisher.routes);
-        let mut cache = self.buffers.take_encode_cache();
-        let (ticket, retained) =
-            if message.retain { self.retain_published(slot, message, &mut cache, fx) } else { (None, None) };
         let mark = self.sessions.publish_mark();
         let recipients =
             self.dispatch(message, &mut cache, Some(slot), DispatchMetadata { retained, is_will: false }, routes, fx);

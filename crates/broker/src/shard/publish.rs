@@ -196,17 +196,19 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> usize {
         let mut cache = self.buffers.take_encode_cache();
-        let (ticket, retained) = if !message.retain {
-            (None, None)
-        } else if self.refuse_beyond_retained_limit((slot, conn), published.ticket, message, fx)
-            || (self.sessions.awaited_group(&self.clients[slot], message, fx).is_some()
-                && self.settings.retains
-                && self.postpone_until_routed(slot, published.ticket, message, &mut routes.targets, now, fx))
+        let stored = if !message.retain {
+            Some((None, None))
+        } else if self.sessions.awaited_group(&self.clients[slot], message, fx).is_some()
+            && self.settings.retains
+            && self.postpone_until_routed(slot, published.ticket, message, &mut routes.targets, now, fx)
         {
+            None
+        } else {
+            self.retain_published((slot, conn), published.ticket, message, &mut cache, fx)
+        };
+        let Some((ticket, retained)) = stored else {
             self.buffers.return_encode_cache(cache);
             return 0;
-        } else {
-            self.retain_published(slot, message, &mut cache, fx)
         };
         let is_alone = input.packet == input.bytes.len() || published.qos > QoS::AtLeastOnce;
         let burst = if is_alone { None } else { self.detect_burst(slot, published, message, input, routes, fx) };
@@ -344,43 +346,35 @@ impl Shard {
         ((wait == Completion::Later).then_some(ticket), stamp)
     }
 
-    /// Refuses a retained message that exceeds a limit of the retainer or of its tenant. With QoS 0 it is delivered, and not
-    /// retained.
-    #[inline]
-    pub(super) fn refuse_beyond_retained_limit(
+    /// [`Shard::retain`] for the PUBLISH of a client. Returns `None` if it has refused the message for a limit. With QoS 0 such a
+    /// message is delivered, and not retained.
+    #[inline(never)]
+    pub(super) fn retain_published(
         &mut self,
         (slot, conn): (u32, ConnId),
         ack: AckTicket,
         message: &MessageRef<'_>,
-        fx: &mut impl Effects,
-    ) -> bool {
-        let is_refused = message.qos > QoS::AtMostOnce
-            && self.settings.retains
-            && (!fx.is_within_retained_limit(message)
-                || self.sessions.is_too_large_to_retain(&self.clients[slot], message, fx));
-        if is_refused {
-            self.reporter().record_drop(Some(slot), message, DropReason::Retained, fx);
-            self.clients.refuse_publish(slot, conn, ack, fx);
-        }
-        is_refused
-    }
-
-    /// [`Shard::retain`] for the PUBLISH of a client.
-    #[inline(never)]
-    pub(super) fn retain_published(
-        &mut self,
-        slot: u32,
-        message: &MessageRef<'_>,
         cache: &mut EncodeCache,
         fx: &mut impl Effects,
-    ) -> (Option<Ticket>, Option<Stamp>) {
+    ) -> Option<(Option<Ticket>, Option<Stamp>)> {
+        let is_promised = message.qos > QoS::AtMostOnce && self.settings.retains;
+        if is_promised && self.sessions.is_too_large_to_retain(&self.clients[slot], message, fx) {
+            self.reporter().record_drop(Some(slot), message, DropReason::Retained, fx);
+            self.clients.refuse_publish(slot, conn, ack, fx);
+            return None;
+        }
         let at = self.clients.stamp_of_late_input(slot, message.topic, &self.source, fx);
         let wait = self.sessions.retained_wait(&self.clients[slot], self.source.qos, fx);
         let (ticket, stamp) = self.retain(message, at, wait, cache, fx);
+        // Only the write can tell, as other shards fill the store too. A late message that a newer one has replaced is no refusal.
+        if is_promised && stamp.is_none() && at.is_none_or(|at| fx.retained_stamp(message.topic) < Some(at)) {
+            self.clients.refuse_publish(slot, conn, ack, fx);
+            return None;
+        }
         if let (QoS::ExactlyOnce, Some(stamp)) = (self.source.qos, stamp) {
             self.sessions.keep_retained_with_packet_id(slot, cache.shared_message(message), stamp);
         }
-        (ticket, stamp)
+        Some((ticket, stamp))
     }
 
     /// Stores the delayed message of a client, and answers its PUBLISH.

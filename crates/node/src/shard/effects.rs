@@ -305,13 +305,6 @@ impl NodeEffects for ShardEffects {
         self.metering.limited_zone(zone, limits.unwrap_or_default())
     }
 
-    #[inline]
-    fn is_within_retained_limit(&self, message: &MessageRef<'_>) -> bool {
-        let (meter, store) = (self.meter_of(message.topic), self.shared.retained.read());
-        store.in_memory().check_limits(message).is_ok()
-            && meter.is_none_or(|(tenant, meter)| store.admits(tenant, &meter, message))
-    }
-
     fn admit_subscription(&mut self, client: &str, is_new: impl FnOnce() -> bool) -> bool {
         let admits = |meter: &TenantMeter| meter.admit_subscription(self.shared.memory.is_short());
         self.meter_of(client).is_none_or(|(_, meter)| !is_new() || admits(&meter))

@@ -58,7 +58,7 @@ impl Driver {
 
 impl NodeEffects for Driver {
     broker::stubs!(has_complete_acl, is_banned, is_publisher_banned, is_tenant_deleted_since, ask_about_will);
-    broker::stubs!(login_condition, count_login, limited_zone, admit_subscription, is_within_retained_limit);
+    broker::stubs!(login_condition, count_login, limited_zone, admit_subscription);
     broker::stubs!(log_resume, report_cut_off, log_dropped_will, accepts_client_messages);
 
     fn epoch(&self) -> Epoch {

@@ -97,7 +97,7 @@ impl Driver {
 
 impl NodeEffects for Driver {
     crate::stubs!(has_complete_acl, is_banned, is_publisher_banned, is_tenant_deleted_since, login_condition);
-    crate::stubs!(count_login, limited_zone, admit_subscription, is_within_retained_limit, log_resume, report_cut_off);
+    crate::stubs!(count_login, limited_zone, admit_subscription, log_resume, report_cut_off);
     crate::stubs!(log_dropped_will, accepts_client_messages);
 
     fn epoch(&self) -> Epoch {
