@@ -195,7 +195,7 @@ fn a_loss_needs_yes() {
     node.connect("bond").login("bond", "007").open().publish("readings/1", "waits", 1);
     let no_rule = text.split("rules:").next().unwrap();
     let renamed = text.replace("id: store", "id: save");
-    let weaker = text.replace(", delivery: at_least_once", "");
+    let weaker = text.replace("at_least_once", "best_effort");
     for changed in [no_rule, &renamed] {
         apply(&node, "cluster", changed, &["--prune"]).has("has waiting records").fails();
     }
@@ -311,7 +311,7 @@ fn a_removed_rule_leaves_no_buffer_of_an_earlier_version() {
     apply(&node, "cluster", &text, &[]).ok();
     node.connect("bond").login("bond", "007").open().publish("readings/1", "x", 1);
     until("the record waits", queued);
-    apply(&node, "cluster", &text.replace(", delivery: at_least_once", ""), &["--yes"]).ok();
+    apply(&node, "cluster", &text.replace("at_least_once", "best_effort"), &["--yes"]).ok();
     apply(&node, "cluster", text.split("rules:").next().unwrap(), &["--prune", "--yes"]).has("- rules").ok();
     node.logs("A buffer is deleted with its records");
 }

@@ -1,5 +1,6 @@
 //! Bridges and the action `data_to_mqtt_broker`, with Mosquitto as the other broker.
 
+mod defaults;
 mod imported;
 
 use std::fs;
@@ -183,7 +184,7 @@ fn a_cluster_makes_no_loop_with_one_bridge_shared_bridges_or_a_rule() {
 fn no_message_is_lost_in_an_outage_a_reload_or_a_restart() {
     let mut node = new_node();
     let (broker, port) = (mosquitto(&node, "persistence true"), node.port(6));
-    let settings = "forwards = up; clean_start = false; subscription.1.topic = down; subscription.1.qos = 1";
+    let settings = "forwards = up; delivery = best_effort; subscription.1.topic = down";
     configure(&node, PLUGIN, &lines("b", port, settings));
     subscribed(far(&node, "reader").expiry(600), "up").close();
     reaches(node.start(), "/status", json!("connected"));

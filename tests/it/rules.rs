@@ -4,6 +4,7 @@ mod administration;
 pub mod bad_records;
 mod buffers;
 mod changes;
+mod defaults;
 mod editing;
 mod order;
 mod parameters;

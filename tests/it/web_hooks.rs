@@ -178,7 +178,7 @@ fn waiting_events_outlive_reloads_a_restart_and_an_unload() {
     let mut node = Node::new();
     let url = Receiver::url(node.start(), "/old");
     let publish = |node: &Node, topic, payload| node.client("p").publish(topic, payload, 1);
-    load(&node, &url, "", RULE);
+    load(&node, &url, "", &format!("{RULE}\nweb.hook.buffer_mode = memory"));
     publish(&node, "other", "0");
     publish(&node, "t/a", "1");
     until_within(LIMIT, "the backlog and its cause are shown", || {

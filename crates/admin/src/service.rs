@@ -59,7 +59,7 @@ impl Service {
         let (plugins, plugin_requests) = PluginsHandle::new();
         let (handle, measured) = (node.clone(), integration.clone());
         metrics.add_source(move || Snapshot::take(&handle, &measured).metrics().collect());
-        let donor = Arc::new(Donor::new(node.clone()));
+        let donor = Arc::new(Donor::new(node.clone(), integration.delivery.clone()));
         let source = donor.clone();
         metrics.add_source(move || source.metrics());
         let usage = Arc::new(parking_lot::Mutex::new(UsageTable::load(node)));

@@ -62,8 +62,8 @@ fn await_count(cluster: &Cluster, pointer: &str, count: u64) -> Fallible<()> {
 }
 
 fn to_web_server() -> Option<(&'static str, Value)> {
-    let params =
-        json!({"$resource": "web", "path": "/${clientid}", "body": "${payload}", "max_buffer_bytes": BUFFER_MB << 20});
+    let params = json!({"$resource": "web", "path": "/${clientid}", "body": "${payload}", "delivery": "best_effort",
+        "max_buffer_bytes": BUFFER_MB << 20});
     Some((PASSING, json!({"name": "data_to_webserver", "params": params})))
 }
 

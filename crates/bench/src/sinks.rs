@@ -19,6 +19,7 @@ pub(crate) const PARTS: &[(&str, Part)] = &[
     ("mysql", |options| rates::best_effort(options, System::MySql)),
     ("redis", |options| rates::best_effort(options, System::Redis)),
     ("quorum", rates::at_least_once),
+    ("delivery", rates::price_of_delivery),
     ("mosquitto", rates::beside_mosquitto),
     ("pgbench", rates::beside_pgbench),
     ("outage", faults::outage),

@@ -132,13 +132,6 @@ impl Settings {
         for psk in tls_settings_mut(&mut listeners, &mut gateways).filter_map(|tls| tls.psk.as_mut()) {
             psk.is_loaded = modules.plugins.is_on("emqx_psk_file");
         }
-        if zones.values().all(|zone| zone.session_durability != crate::SessionDurability::Quorum) {
-            let promises =
-                reader.values.iter().filter(|(key, value)| key.ends_with(".delivery") && *value == "at_least_once");
-            promises.for_each(|(key, _)| {
-                reader.report_invalid(key, "at_least_once needs mqtt.session_durability = quorum")
-            });
-        }
         let exhook = modules.plugins.is_on("emqx_exhook").then(|| ExHook::read(reader));
         Settings {
             root: reader.root.to_owned(),

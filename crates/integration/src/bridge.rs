@@ -5,8 +5,8 @@
 //! in:  other broker → Client → BridgeReceiver: drops echoes, marks → Publisher → acknowledgement
 //! ```
 //!
-//! With `connections = one`, a Forwarder on each shard hears only its own node, and a SharedConnection stands between the
-//! Queue and the MqttSink of the elected node.
+//! With `at_least_once` or one connection, a Forwarder on each shard hears only its own node, if all nodes have the bridge.
+//! With one connection, a SharedConnection stands between the Queue and the MqttSink of the elected node.
 
 mod election;
 mod forwarder;
@@ -15,7 +15,6 @@ mod import;
 mod instance;
 mod link;
 pub(crate) mod receiver;
-mod relay;
 mod retained;
 mod round_trip;
 mod setup;
@@ -25,22 +24,25 @@ mod topics;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use config::Settings;
 use futures_util::future::join_all;
-use node::Node;
-use tokio::sync::Mutex;
+use node::{LifecyclePhase, Node, NodeEvent};
+use tokio::sync::{Mutex, Notify};
 
-use crate::delivery::{Delivery, Queue};
+use crate::delivery::{Delivery, Queue, RelayAnswer, RelayPart};
 pub use election::{BridgeRole, START_MARKER};
 pub use import::import_queue;
 use instance::{Bridge, SharedConnections};
 use link::BridgeServices;
-pub use relay::{RelayAnswer, RelayPart, RelayedOutcome};
 pub use setup::BridgeSetup;
 pub use status::{BridgeChange, BridgeState, BridgeStatus, BridgeSubscription, ChangeError};
 
 const PLUGIN: &str = "emqx_bridge_mqtt";
+/// The shortest and the longest time between two polls for peers that lack a bridge.
+const COVER_PAUSE: Duration = Duration::from_millis(100);
+const COVER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The bridges of this node. A bridge that was never started has no subscription, no queue and no task.
 pub struct Bridges {
@@ -50,12 +52,16 @@ pub struct Bridges {
     shared: SharedConnections,
     /// The bridges that had invalid settings when the node started, with the causes.
     invalid: parking_lot::Mutex<Vec<(String, String)>>,
+    /// Wakes [`Bridges::keep_covering_peers`].
+    has_changed: Arc<Notify>,
 }
 
 impl Bridges {
     pub(crate) fn new(node: &Arc<Node>, delivery: &Delivery) -> Bridges {
-        let services = BridgeServices { node: node.clone(), delivery: delivery.clone(), counters: Arc::default() };
-        Bridges { services, all: Mutex::default(), shared: Arc::default(), invalid: Default::default() }
+        let (counters, forwarding, all, shared, invalid) = Default::default();
+        let services = BridgeServices { node: node.clone(), delivery: delivery.clone(), counters, forwarding };
+        let has_changed = node.notify_on_events(|event| matches!(event, NodeEvent::MembersChanged));
+        Bridges { services, all, shared, invalid, has_changed }
     }
 
     /// Validates the settings of each bridge. Returns nothing while the plugin is off.
@@ -98,6 +104,39 @@ impl Bridges {
                 .configure(setup, is_reload)
                 .await;
         }
+        drop(all);
+        self.cover_peers().await;
+        self.has_changed.notify_one();
+    }
+
+    /// Lets each bridge forward for the peers that lack it (ADR 0170). Returns false if no bridge has that task.
+    async fn cover_peers(&self) -> bool {
+        let covering = |(name, bridge): (&String, &Bridge)| bridge.covers_peers().then(|| name.clone());
+        let (names, node) = (Vec::from_iter(self.all.lock().await.iter().filter_map(covering)), &self.services.node);
+        for name in names.iter().filter(|_| node.phase() == LifecyclePhase::Running) {
+            let poll = election::poll_peers(node, name).await;
+            if let Some(bridge) = self.all.lock().await.get_mut(name) {
+                bridge.cover_peers(&poll).await;
+            }
+        }
+        !names.is_empty()
+    }
+
+    pub(crate) async fn keep_covering_peers(&self) {
+        loop {
+            if self.cover_peers().await {
+                // A starting node is looked at again at once, as it gets the messages of its peers from then on.
+                let is_starting = self.services.node.phase() == LifecyclePhase::Starting;
+                let _ = tokio::time::timeout(
+                    if is_starting { Duration::ZERO } else { COVER_INTERVAL },
+                    self.has_changed.notified(),
+                )
+                .await;
+                tokio::time::sleep(COVER_PAUSE).await;
+            } else {
+                self.has_changed.notified().await;
+            }
+        }
     }
 
     fn is_loaded(&self) -> bool {
@@ -136,18 +175,27 @@ impl Bridges {
         let confirmation = bridge.confirm(change);
         // Releases the lock, so that other commands do not have to wait for the remote broker.
         drop(all);
+        self.cover_peers().await;
+        self.has_changed.notify_one();
         let Some(confirmation) = confirmation else { return Ok(true) };
         confirmation.await.unwrap_or_else(|_| Err("the node stops".into())).map(|()| true).map_err(ChangeError::Failed)
     }
 
-    /// Answers a peer's poll for the election of the node that holds the connection of a bridge.
+    /// Answers a peer's poll about a bridge.
     pub fn role(&self, name: &str) -> BridgeRole {
-        self.shared.lock().get(name).map(|shared| shared.role()).unwrap_or_default()
+        let (forwards, hears_peers) = self.services.forwarding.lock().get(name).cloned().unwrap_or_default();
+        if hears_peers {
+            // The peer has this bridge, perhaps as the last one that lacked it.
+            self.has_changed.notify_one();
+        }
+        let is_changing = self.services.node.phase() != LifecyclePhase::Running || self.services.node.is_joining();
+        let role = self.shared.lock().get(name).map(|shared| shared.role()).unwrap_or_default();
+        BridgeRole { forwards, is_changing, ..role }
     }
 
     /// Sends messages of a peer through the connection that this node holds.
     pub async fn relay(&self, part: RelayPart) -> RelayAnswer {
-        let shared = self.shared.lock().get(&part.bridge).cloned().ok_or("the bridge is stopped")?;
+        let shared = self.shared.lock().get(&part.target).cloned().ok_or("the bridge is stopped")?;
         self.services.delivery.spawn(shared.relay(part)).await.map_err(|_| "the node stops")?
     }
 

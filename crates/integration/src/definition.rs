@@ -54,7 +54,7 @@ pub struct Resource {
     pub description: String,
     /// Milliseconds since 1970.
     pub created_at: u64,
-    /// A disabled resource opens no connection, and its actions discard their results.
+    /// A disabled resource opens no connection, and the records of its actions wait.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disabled: bool,
     #[serde(default, skip_serializing_if = "Annotations::is_empty")]

@@ -13,12 +13,14 @@ mod attempts;
 mod disk;
 mod driver;
 mod gate;
+mod hand_over;
 mod holds;
 mod inbox;
 mod metrics;
 mod options;
 mod queue;
 mod refused_keys;
+pub(crate) mod relay;
 mod replicated;
 mod sink;
 #[cfg(test)]
@@ -30,12 +32,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use broker::replica::{BufferOperation, BufferSelector};
 use futures_util::future::OptionFuture;
 use node::{Node, SinkBuffersHandle};
 use parking_lot::Mutex;
+use platform::Clock;
 use tokio::task::JoinHandle;
 
 pub use alarms::AlarmSubject;
@@ -45,12 +48,14 @@ use driver::{CLOSE_MS, Driver};
 pub use futures_util::future::BoxFuture;
 use gate::Peers;
 pub use gate::{OldestStamps, OrderingGate, StampTiming};
+pub use hand_over::HandOver;
 pub use metrics::{Delays, QueueMetrics};
 use options::QueueSetup;
-pub use options::{OnFailure, QueueOptions, Storage};
-pub use pipeline::{DELAY_BOUNDS_MS, DeadLetter, DeadLetterLimit, KeyOrdering, Outcome, Record, SinkLimits, order_key};
+pub use options::{MEMORY_BYTES_DEFAULT, OnFailure, QueueOptions, Storage};
+pub use pipeline::{DELAY_BOUNDS_MS, DeadLetter, KeyOrdering, Outcome, Record, SinkLimits, order_key};
 pub use queue::Queue;
 use queue::{Phase, SharedQueue};
+pub use relay::{RelayAnswer, RelayPart, RelayedOutcome};
 use replicated::task::ConsumerTask;
 pub use sink::{ProbeResult, Sink};
 use thread::SinksThread;
@@ -59,6 +64,8 @@ pub use trace::{RecordStep, RecordTrace};
 
 /// Time allowed for the final sync of the disk buffers when the node stops.
 const SYNC_LIMIT: Duration = Duration::from_secs(5);
+/// Time without progress after which a node gives up waiting for a hand-over.
+const HAND_OVER_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The delivery queues of a node, and the thread that runs them. The thread starts when it is first needed.
 #[derive(Clone)]
@@ -68,7 +75,9 @@ struct Inner {
     /// The directory that contains one subdirectory for each queue with [`Storage::Disk`].
     buffers: PathBuf,
     set_alarm: SetAlarm,
+    node: Option<Arc<Node>>,
     log: Option<SinkBuffersHandle>,
+    hand_overs: Arc<()>,
     thread: OnceLock<SinksThread>,
     /// Whether sending is paused. See [`Delivery::pause`].
     is_paused: Arc<AtomicBool>,
@@ -96,9 +105,22 @@ impl Delivery {
     }
 
     fn from_parts(buffers: PathBuf, set_alarm: SetAlarm, node: Option<&Arc<Node>>) -> Delivery {
-        let (thread, is_paused, trace, queues, gates) = Default::default();
+        let (thread, is_paused, hand_overs, trace, queues, gates) = Default::default();
         let (log, peers) = node.map(|node| (node.sink_buffers(), Arc::new(Peers::new(node)))).unzip();
-        Delivery(Arc::new(Inner { buffers, set_alarm, log, thread, is_paused, trace, queues, peers, gates }))
+        let node = node.cloned();
+        Delivery(Arc::new(Inner {
+            buffers,
+            set_alarm,
+            node,
+            log,
+            hand_overs,
+            thread,
+            is_paused,
+            trace,
+            queues,
+            peers,
+            gates,
+        }))
     }
 
     /// Returns the gate that keeps each client's events in order across the queues of a resource. See
@@ -129,6 +151,38 @@ impl Delivery {
         self.0.queues.lock().clone().iter().for_each(|queue| queue.change(|_| ()));
     }
 
+    /// Makes the queues give the records that only this node has to its peers, unless their sinks take them at once.
+    pub fn begin_hand_over(&self) -> HandOver {
+        HandOver(self.0.hand_overs.clone())
+    }
+
+    /// Waits while a hand-over of the earlier records of rules makes progress. Returns false if a durable buffer still has some.
+    pub async fn wait_until_handed_over(&self) -> bool {
+        let (began, mut fewest, mut since) = (Clock::epoch(), u64::MAX, Instant::now());
+        while self.0.node.as_ref().is_some_and(|node| node.has_peers()) {
+            let mut queues = self.0.queues.lock().clone();
+            queues.retain(|queue| {
+                let oldest = queue.oldest_own_record(&queue.state.lock());
+                queue.setup().options.subject.is_some() && oldest.is_some_and(|created| created <= began)
+            });
+            let left = queues.iter().map(|queue| queue.metrics().queued).sum();
+            if left < fewest {
+                (fewest, since) = (left, Instant::now());
+            }
+            if queues.is_empty() || since.elapsed() >= HAND_OVER_PATIENCE {
+                return queues.iter().all(|queue| !queue.setup().options.storage.is_durable());
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        true
+    }
+
+    /// Takes a part of a batch that a peer hands over.
+    pub async fn take_over(&self, part: RelayPart) -> RelayAnswer {
+        let queue = self.0.queues.lock().iter().find(|queue| queue.name == part.target && queue.is_open()).cloned();
+        queue.ok_or_else(|| format!("it has no buffer {}", part.target))?.take_over(part).await
+    }
+
     pub fn trace(&self) -> &RecordTrace {
         &self.0.trace
     }
@@ -145,7 +199,7 @@ impl Delivery {
     /// Another open queue has the same directory.
     pub fn open(&self, name: &str, options: QueueOptions, sink: Arc<dyn Sink>) -> Result<Queue, String> {
         let own_directory = self.0.buffers.join(options::directory_name(name));
-        let setup = Arc::new(QueueSetup::new(options, sink, &own_directory));
+        let setup = Arc::new(QueueSetup::new(options, sink, &own_directory, self.0.node.clone()));
         let mut queues = self.0.queues.lock();
         let has_directory =
             |other: &SharedQueue| setup.directory.is_some() && other.setup().directory == setup.directory;
@@ -165,6 +219,7 @@ impl Delivery {
             setup.clone(),
             self.0.log.clone(),
             self.0.is_paused.clone(),
+            Arc::downgrade(&self.0.hand_overs),
             self.0.trace.clone(),
         ));
         let queue = Queue::attach(&shared, &setup).expect("a new queue is open");
@@ -210,7 +265,7 @@ impl Delivery {
             .filter_map(|queue| {
                 let metrics = queue.metrics();
                 let is_unused = metrics.success + metrics.failed + metrics.queued + metrics.dead_letters == 0;
-                let is_of_sql = matches!(queue.setup().options.letter_limit, Some(DeadLetterLimit::KeepNewest(_)));
+                let is_of_sql = queue.setup().options.keeps_newest_letters;
                 (!(is_of_sql && is_unused)).then(|| (queue.name.clone(), metrics))
             })
             .collect()

@@ -133,10 +133,14 @@ impl Engine {
     }
 
     pub fn environment(&self) -> Environment {
+<<<<<<< HEAD
         let mut environment = Environment::new(self.node.name(), &self.node.settings().node.data_dir);
         environment.lacks_log = !self.node.has_raft_log();
         environment.schemas = Arc::clone(&self.memories.schemas.registry());
         environment
+=======
+        Environment::new(self.node.name(), &self.node.settings().node.data_dir)
+>>>>>>> 631bf631 (Deliver at least once by default in rules, web hooks and bridges)
     }
 
     /// Replaces all rules and resources, and returns when the shards use them. Unchanged rules and resources keep running. A
@@ -159,7 +163,8 @@ impl Engine {
     pub fn unreplicated_record_count(&self) -> u64 {
         let rules: Vec<_> = self.running.lock().rules.values().cloned().collect();
         let queues = rules.iter().flat_map(|rule| rule.all_actions()).flat_map(|action| &action.queue);
-        queues.filter(|queue| queue.replicated_buffer().is_none()).map(|queue| queue.metrics().queued).sum()
+        let is_own = |queue: &&Arc<Queue>| queue.replicated_buffer().is_none() || !self.node.has_peers();
+        queues.filter(is_own).map(|queue| queue.metrics().queued).sum()
     }
 
     /// Deletes the Raft log buffers of a rule's actions, except for the actions in `kept`. Call this only at an operator's

@@ -64,8 +64,6 @@ pub fn verifies_server(config: &Params) -> Option<bool> {
 pub struct Environment {
     /// The node name, in the form `Name@Host`.
     pub node: String,
-    /// True if the node is running, but has no Raft log that can store records.
-    pub lacks_log: bool,
     pub data_dir: PathBuf,
     /// The schemas that a new rule is checked against.
     pub schemas: Arc<::schemas::Registry>,
@@ -75,6 +73,7 @@ pub struct Environment {
 impl Environment {
     pub fn new(node: &str, data_dir: &std::path::Path) -> Environment {
         let name = format!("uploads-{:016x}", u64::from_ne_bytes(platform::random::bytes()));
+<<<<<<< HEAD
         Environment {
             node: node.to_owned(),
             lacks_log: false,
@@ -82,6 +81,9 @@ impl Environment {
             schemas: Arc::default(),
             uploads: data_dir.join(name),
         }
+=======
+        Environment { node: node.to_owned(), data_dir: data_dir.to_owned(), uploads: data_dir.join(name) }
+>>>>>>> 631bf631 (Deliver at least once by default in rules, web hooks and bridges)
     }
 
     /// Reads the TLS settings from the configuration of a resource.

@@ -23,7 +23,7 @@ use serde_json::json;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::delivery::{Delivery, QueueMetrics, QueueOptions};
+use crate::delivery::{Delivery, QueueMetrics, QueueOptions, Storage};
 use crate::events::EventState;
 use chain::{EnabledServer, HookChain};
 use hooks::Hook;
@@ -228,7 +228,8 @@ impl ExHook {
         });
         let options = QueueOptions {
             batch_size: 1,
-            bytes_max: BUFFER_BYTES_MAX,
+            storage: Storage::Transient,
+            bytes_max: Some(BUFFER_BYTES_MAX),
             // The queue counts the failure, and keeps no dead letter.
             on_failure: Some(Arc::new(|_, why| tracing::debug!(why, "a hook server has missed a notification"))),
             ..QueueOptions::default()

@@ -153,8 +153,16 @@ fn check_rows(name: &str, value: &Value, fields: &[Field]) -> Result<Value, Stri
 pub struct Params(pub Map<String, Value>);
 
 impl Params {
+    /// True is the default of an action with a resource, unless another parameter has a meaning only for `best_effort`.
     pub fn is_at_least_once(&self) -> bool {
-        self.text("delivery") == "at_least_once"
+        let is_excluded = || {
+            let choices = [("insert_mode", "sync"), ("type", "sync"), ("required_acks", "none")];
+            !self.text("buffer_mode").is_empty() || choices.iter().any(|(name, word)| self.text(name) == *word)
+        };
+        match self.text("delivery") {
+            "" => !self.text("$resource").is_empty() && !is_excluded(),
+            word => word == "at_least_once",
+        }
     }
 
     pub fn dialect(&self) -> Dialect {

@@ -92,6 +92,10 @@ pub(crate) fn apply_legacy_params(kind: &ActionType, own: &Params, resource: &Pa
     if params.text("insert_mode") == "sync" && !params.0.contains_key(sql::SYNC_TIMEOUT.name) {
         params.0.extend(validated_entry(&sql::SYNC_TIMEOUT, &Params::default()));
     }
+    // A resource that gets no confirmations cannot deliver at least once.
+    if resource.text("w_mode") == "unsafe" && params.text("delivery").is_empty() && params.is_at_least_once() {
+        params.0.insert("buffer_mode".into(), "disk".into());
+    }
     (params, warnings)
 }
 

@@ -35,7 +35,7 @@ impl Integration {
         let delivery = Delivery::new(node);
         delivery.pause();
         let (web_hook, schemas) = (WebHook::start(node, &delivery), Schemas::start(node));
-        Ok(Arc::new(Integration {
+        let integration = Arc::new(Integration {
             engine: Engine::start(node, &delivery, &schemas),
             exhook: ExHook::start(node, &delivery)?,
             bridges: Bridges::new(node, &delivery),
@@ -45,7 +45,10 @@ impl Integration {
             schemas,
             sparkplug: Module::start(node),
             subscriber: Module::start(node),
-        }))
+        });
+        let all = integration.clone();
+        platform::task::spawn_local(async move { all.bridges.keep_covering_peers().await });
+        Ok(integration)
     }
 
     /// The counters that the plugins add to the metrics of the node, as in EMQ X 4.4.

@@ -23,6 +23,8 @@ pub use names::unknown_name_warning;
 
 /// Maximum number of warnings for one rule or resource.
 const WARNINGS_MAX: usize = 30;
+const SWITCHED_OFF: &str =
+    "the resource is disabled, so the records of its actions wait. When a buffer is full, its publishers wait too";
 
 /// Returns the warnings about the actions of a rule. `resources` are those that the actions use.
 pub fn warnings_for_actions(statement: &Statement, actions: &[Action], resources: &[Resource]) -> Vec<String> {
@@ -76,6 +78,9 @@ pub fn for_resource(resource: &Resource) -> Vec<String> {
     let mut found = parameter_warnings(kind.name, kind.fields, &resource.config, ("action", &of_action));
     if kind.name == http::WEB_HOOK.name {
         found.extend(http::former::merge_legacy_params(&Params::default(), &resource.config).1);
+    }
+    if resource.disabled && !of_action.is_empty() {
+        found.push(SWITCHED_OFF.into());
     }
     found.extend(placeholders::check_resource_templates(kind.fields, &resource.config));
     dedup_and_limit(found)

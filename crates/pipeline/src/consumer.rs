@@ -299,7 +299,8 @@ impl Consumer {
     }
 
     fn poll_send_and_report(&mut self, limits: SinkLimits, time: Time, out: &mut Vec<ConsumerEffect>) {
-        self.unconfirmed_max = limits.lanes.max(1) * limits.batch_max.min(self.options.batch_size).max(1);
+        // The size of the sink's own batches does not count. A web server may take single records, and each few would need a commit.
+        self.unconfirmed_max = limits.lanes.max(1) * self.options.batch_size.max(1);
         self.report_if_due(time.now, out);
         self.set_stalled_feeds_aside(time, out);
         if self.may_send() {

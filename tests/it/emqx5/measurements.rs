@@ -61,7 +61,7 @@ fn an_action_counts_its_open_requests_and_each_cause_of_a_drop() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let conf = r#"
         connectors.http.silent.url = "http://SERVER"
-        actions.http.small { connector = silent, parameters.body = "${payload}", resource_opts { max_buffer_bytes = 1MB, request_ttl = 1h } }
+        actions.http.small { connector = silent, parameters.body = "${payload}", resource_opts { buffer_mode = memory_only, max_buffer_bytes = 1MB, request_ttl = 1h } }
         actions.http.brief { connector = silent, parameters.body = "${payload}", resource_opts.request_ttl = 1s }
         rule_engine.rules.small { sql = "SELECT * FROM small", actions = ["http:small"] }
         rule_engine.rules.brief { sql = "SELECT * FROM brief", actions = ["http:brief"] }"#;

@@ -292,18 +292,6 @@ fn the_web_hook_and_a_bridge_send_what_a_dead_node_has_acknowledged() {
     (1..=10).for_each(|number| receiver.gets(&["200 POST", &format!(r#""payload":"{number}""#), "record_id"]));
 }
 
-#[test]
-fn the_promise_is_refused_where_it_cannot_be_kept() {
-    let mut node = Node::new();
-    node.set("mqtt.session_durability", "local");
-    posting(node.start(), 200, json!({"delivery": "best_effort"}));
-    let answer = api(&node, "PUT rules/r", rule(json!({})));
-    assert!(answer["code"] == 400 && answer.to_string().contains("mqtt.session_durability"), "{answer}");
-    node.stop();
-    set_web_hook(&node, "http://127.0.0.1");
-    node.emqx(&["check_conf"]).has("needs mqtt.session_durability").fails();
-}
-
 fn set_bridge(node: &Node, address: std::net::SocketAddr) {
     let lines = [&format!("address = {address}"), "forwards = t", "delivery = at_least_once"];
     configure(node, "emqx_bridge_mqtt", &lines.map(|line| format!("bridge.mqtt.far.{line}\n")).concat());

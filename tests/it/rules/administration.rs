@@ -215,7 +215,7 @@ fn waiting_records_outlive_their_resource_and_follow_a_new_one_with_its_token() 
 }
 
 #[test]
-fn a_stop_hands_the_records_in_memory_to_a_fallback_on_disk() {
+fn a_stop_keeps_the_records_in_memory_from_their_fallback() {
     let (mut node, receiver) = (started(), Receiver::start());
     data(&node, "POST resources", json!({"id": "shop", "type": "web_hook", "config": {"url": receiver.url}}));
     let to = |mode: &str| json!({"name": "data_to_webserver", "params": {"$resource": "shop", "path": mode, "buffer_mode": mode}});
@@ -227,5 +227,6 @@ fn a_stop_hands_the_records_in_memory_to_a_fallback_on_disk() {
     node.stop();
     receiver.answer_with(200);
     node.start();
-    receiver.gets(&["200 POST /disk", "tea"]);
+    receiver.gets(&["200 POST /memory", "tea"]);
+    assert_eq!(receiver.accepted().len(), 1);
 }

@@ -142,7 +142,7 @@ fn outages_of_an_https_server_lose_nothing_and_keep_the_order_of_each_client() {
 fn clients_go_on_while_the_server_hangs_and_a_full_buffer_keeps_the_newest_records() {
     let site = Site::new();
     let nginx = site.start("");
-    let node = forwarding(site.config(), json!({"max_buffer_bytes": "16KB"}), &[]);
+    let node = forwarding(site.config(), json!({"delivery": "best_effort", "max_buffer_bytes": "16KB"}), &[]);
     nginx.signal("STOP");
     publish(&mut clients(&node, 1), 0..200);
     until_alarm(&node, "buffer_dropping/r/");

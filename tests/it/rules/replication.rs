@@ -59,7 +59,7 @@ fn rules_follow_a_join_a_restart_a_split_and_a_leave() {
 }
 
 #[test]
-fn a_join_and_a_leave_report_the_records_that_they_drop() {
+fn a_join_reports_the_records_that_it_drops_and_a_leave_hands_them_over() {
     let ([a, b], receiver) = ([started(), started()], Receiver::start());
     receiver.answer_with(503);
     let queue = |node: &Node, id: &str, mode: &str| {
@@ -79,7 +79,8 @@ fn a_join_and_a_leave_report_the_records_that_they_drop() {
     b.ctl(&["cluster", "join", &a.name]).has("did not take them: 3").ok();
     becomes(json!(true), || json!(b.connect("probe").attempt().is_some()));
     queue(&b, "member", "disk");
-    b.ctl(&["cluster", "leave"]).has("did not take them: 3").ok();
+    assert!(!b.ctl(&["cluster", "leave"]).ok().contains("did not take them"));
+    assert_eq!(column(&get(&a, "buffers"), "queued"), json!([3]));
     assert_eq!(std::fs::read_dir(b.root.join("data/buffers")).into_iter().flatten().count(), 0);
 }
 

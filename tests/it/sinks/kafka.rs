@@ -176,7 +176,7 @@ fn compressions_acknowledgements_partitions_and_headers_arrive_as_set() {
         ("zstd", "all_isr", "acks=-1 codec=4 idempotent=True"),
     ] {
         let headers = [json!({"key": "from", "value": "${clientid}"})];
-        let params = json!({"required_acks": acks, "strategy": "roundrobin", "kafka_ext_headers": headers});
+        let params = json!({"delivery": "best_effort", "required_acks": acks, "strategy": "roundrobin", "kafka_ext_headers": headers});
         forward(&node, name, kafka.config(json!({"compression": name})), params);
         (0..4).for_each(|_| client.publish(name, &payload, 1));
         becomes(json!(4), || metric(&node, name, "success"));
@@ -201,8 +201,8 @@ fn compressions_acknowledgements_partitions_and_headers_arrive_as_set() {
 #[test]
 fn the_cache_of_4_4_is_the_buffer() {
     let (kafka, mut node) = (Kafka::start(&[]), started());
-    forward(&node, "kept", kafka.config(json!({})), json!({"cache_mode": "Memory+Disk"}));
-    forward(&node, "small", kafka.config(json!({})), json!({"max_total_bytes": "1KB"}));
+    forward(&node, "kept", kafka.config(json!({})), json!({"delivery": "best_effort", "cache_mode": "Memory+Disk"}));
+    forward(&node, "small", kafka.config(json!({})), json!({"delivery": "best_effort", "max_total_bytes": "1KB"}));
     kafka.begin("down");
     let mut client = node.client("ann");
     client.publish("kept", "waits", 1);

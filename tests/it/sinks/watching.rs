@@ -53,11 +53,15 @@ fn each_node_shows_and_repairs_the_buffers_of_the_cluster() {
     let [busy, other] = &nodes[..] else { unreachable!() };
     let hook = r#"web.hook.rule.message.publish.1 = {"action": "on_message_publish", "topic": "t"}"#;
     for node in &nodes {
-        configure(node, "emqx_web_hook", &format!("web.hook.url = {}/hook\n{hook}\n", web.url));
+        configure(
+            node,
+            "emqx_web_hook",
+            &format!("web.hook.url = {}/hook\nweb.hook.buffer_mode = memory\n{hook}\n", web.url),
+        );
     }
     change(busy, "load", "emqx_web_hook").ok();
     data(busy, "POST resources", json!({"id": "web", "type": "web_hook", "config": {"url": web.url}}));
-    let action = json!({"name": "data_to_webserver", "params": {"$resource": "web", "path": "/rule"}});
+    let action = json!({"name": "data_to_webserver", "params": {"$resource": "web", "path": "/rule", "delivery": "best_effort"}});
     let rule = data(busy, "POST rules", json!({"id": "a/b", "rawsql": "SELECT * FROM \"t\"", "actions": [action]}));
     let buffers = ["web_hook", &format!("a/b/{}", rule["actions"][0]["id"].as_str().unwrap())];
 

@@ -135,7 +135,7 @@ fn the_buffer_of_a_sink() {
     let (node, payload, receiver) = (with_little_memory(""), "x".repeat(200_000), Receiver::start());
     receiver.answer_with(503);
     data(&node, "POST resources", json!({"id": "hook", "type": "web_hook", "config": {"url": receiver.url}}));
-    let actions = json!([{"name": "data_to_webserver", "params": {"$resource": "hook"}}]);
+    let actions = json!([{"name": "data_to_webserver", "params": {"$resource": "hook", "delivery": "best_effort"}}]);
     data(&node, "POST rules", json!({"rawsql": "SELECT payload FROM \"$tenants/acme/#\"", "actions": actions}));
     spares_the_neighbour(&node, |client, _| client.publish_with("t", &payload, 1, false, vec![]) == QUOTA_EXCEEDED);
 }

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use integration::bridge::{
-    BridgeChange, BridgeRole, BridgeStatus, BridgeSubscription, ChangeError, RelayAnswer, RelayPart,
-};
+use integration::bridge::{BridgeChange, BridgeRole, BridgeStatus, BridgeSubscription, ChangeError};
+use integration::delivery::{RelayAnswer, RelayPart};
 use integration::sinks::mqtt::echoes::EchoQuery;
 use schemars::JsonSchema;
 use serde::Deserialize;

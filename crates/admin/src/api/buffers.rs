@@ -1,6 +1,6 @@
 //! The buffers of actions, the web hook, bridges and hook servers. A buffer has the same name as in alarms and metrics.
 
-use integration::delivery::QueueMetrics;
+use integration::delivery::{QueueMetrics, RelayAnswer, RelayPart};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 query_table! {
     "Buffers" List(part: ListRange) -> ListSlice<NodeBuffer> = |admin| local_buffers_slice(admin, part);
     "Buffer" Find(name: String) -> Option<NodeBuffer> = |admin| local_buffers(admin).find(|it| it.name == name);
+    /// A node that drains or leaves sends this query.
+    "TakeRecords1" TakeRecords(part: RelayPart) -> RelayAnswer = |admin| admin.integration.delivery.take_over(part).await;
 }
 
 /// A buffer on one node.

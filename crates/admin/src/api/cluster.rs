@@ -102,7 +102,7 @@ pub struct JoinPlan {
     pub retained: u64,
     /// Delayed messages that would be deleted before their publication.
     pub delayed: u64,
-    /// Waiting records of actions with `best_effort`. The node would drop them unless their receivers take them in 5 s.
+    /// Waiting records that only this node has. It would drop them unless their receivers take them in 5 s.
     #[serde(default)]
     pub records: u64,
     /// The directory for a backup of the deleted data.
@@ -208,6 +208,12 @@ async fn plan_join(admin: &Admin, target: NodeName) -> Result<JoinAnswer> {
 async fn leave(admin: &Admin, _: Request) -> Result<Answer> {
     let node = &admin.node;
     let former = node.cluster_id().await;
+    let _hand_over = admin.integration.delivery.begin_hand_over();
+    if !admin.integration.delivery.wait_until_handed_over().await {
+        let text =
+            "no other node has taken over the waiting records of the rules: see `emqx_ctl buffers list`, and try again";
+        return Err(Refusal::new(Code::Unknown, "busy", text));
+    }
     match node.leave_cluster().await {
         None => {
             let text = "the other nodes have not taken over the sessions yet: see `emqx_ctl durable status` and the log, and try again. \

@@ -58,7 +58,7 @@ struct ResourceBody {
     r#type: Option<String>,
     config: Option<Params>,
     description: Option<String>,
-    /// A disabled resource has no connection, and its actions discard their results.
+    /// A disabled resource has no connection, and the records of its actions wait.
     enabled: Option<bool>,
 }
 

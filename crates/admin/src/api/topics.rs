@@ -166,6 +166,7 @@ mod tests {
             r#"{"BridgeEchoes":{"broker":1,"listener":{"name":"e@h/b","filters":["t"]},"echoes":[2]}}"#,
             r#"{"BridgeRole":"b"}"#,
             r#"{"BridgeRelay":{"bridge":"b","from":"e@h","offset":0,"bytes":"AAAAAA==","is_last":true}}"#,
+            r#"{"TakeRecords1":{"bridge":"r/a","from":"e@h","offset":0,"bytes":"AAAAAA==","is_last":true}}"#,
             r#""Echo""#,
             r#"{"Lwm2mChannels":7}"#,
             r#"{"Lwm2mAnswer":["e","read","/3"]}"#,

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use integration::delivery::{Delivery, HandOver};
 use node::{Availability, LifecyclePhase, Node};
 use observe::metrics::Metric;
 use parking_lot::Mutex;
@@ -31,6 +32,9 @@ pub struct Donor {
     node: Arc<Node>,
     duty: Mutex<Option<DrainTask>>,
     has_begun: Notify,
+    delivery: Delivery,
+    /// Exists during an evacuation.
+    hand_over: Mutex<Option<HandOver>>,
     /// The evacuation file. Locked while an evacuation begins or ends, so that the file is consistent with `duty`.
     file: Mutex<EvacuationFile>,
 }
@@ -50,10 +54,11 @@ enum DrainOrigin {
 
 impl Donor {
     /// Creates the donor. If an evacuation was active when the node last stopped, the node refuses clients at once.
-    pub fn new(node: Arc<Node>) -> Donor {
+    pub fn new(node: Arc<Node>, delivery: Delivery) -> Donor {
         let file = EvacuationFile::in_directory(&node.settings().node.data_dir);
         let stored = file.read();
-        let donor = Donor { node, duty: Mutex::default(), has_begun: Notify::new(), file: Mutex::new(file) };
+        let (duty, has_begun, hand_over) = Default::default();
+        let donor = Donor { node, duty, has_begun, delivery, hand_over, file: Mutex::new(file) };
         if let Some(options) = stored {
             donor.start_if_idle(DrainTask::evacuation(options, Stage::Connections, Load::default(), Vec::new()));
         }
@@ -175,6 +180,9 @@ impl Donor {
             );
             if self.node.phase() == LifecyclePhase::Running {
                 let load = self.measure_load().await;
+                if load.sessions() == 0 && self.hand_over.lock().is_some() {
+                    self.delivery.wait_until_handed_over().await;
+                }
                 self.update_drain_task(|duty| duty.as_mut().map(|duty| duty.advance_evacuation(load)));
             }
             sleep(ROUND).await;
@@ -252,6 +260,7 @@ impl Donor {
         self.node.set_availability(duty.as_ref().map_or(Availability::Serving, DrainTask::availability));
         let evacuation = duty.as_ref().map(DrainTask::progress).filter(|it| it.rebalance.is_none());
         signals::set_alarms(&self.node, evacuation.as_ref());
+        *self.hand_over.lock() = evacuation.map(|_| self.delivery.begin_hand_over());
         outcome
     }
 

@@ -48,7 +48,7 @@ async fn wait(admin: &Admin, buffers: &[Buffer], limit: Duration, counts: impl F
             let has_all_answers = is_complete && crate::rest::silent::missing_nodes().is_empty();
             if waits || has_dead_letters {
                 found.push(format!("the buffer {name} has {}", if waits { "waiting records" } else { "dead letters" }));
-            } else if if *is_replicated { nodes.is_empty() } else { !has_all_answers } {
+            } else if if *is_replicated && admin.node.has_raft_log() { nodes.is_empty() } else { !has_all_answers } {
                 found.push(format!("the buffer {name} may have waiting records on a node that cannot be asked"));
             }
             break;

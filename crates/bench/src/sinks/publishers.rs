@@ -21,6 +21,7 @@ pub(super) struct Publishers {
     connections: Connections,
     senders: Vec<Sender>,
     answers: Answers,
+    pub window: u64,
 }
 
 struct Sender {
@@ -51,7 +52,7 @@ impl Publishers {
         let senders =
             ids.iter().map(|&connection| Sender { connection, message: message(connection), sent: 0 }).collect();
         let acknowledged = vec![0; ids.iter().max().map_or(0, |last| last + 1)];
-        Ok(Publishers { connections, senders, answers: Answers { acknowledged, failure: None } })
+        Ok(Publishers { connections, senders, answers: Answers { acknowledged, failure: None }, window: WINDOW })
     }
 
     /// Sends at least `count` messages, as many of each publisher. Returns their number when all are acknowledged.
@@ -61,7 +62,7 @@ impl Publishers {
         let (end, mut events, mut heard_at) = (before / publishers + each, Events::with_capacity(256), Instant::now());
         while self.acknowledged() < end * publishers {
             for Sender { connection, message, sent } in &mut self.senders {
-                while *sent < end.min(self.answers.acknowledged[*connection] + WINDOW) {
+                while *sent < end.min(self.answers.acknowledged[*connection] + self.window) {
                     let payload = message.write(self.connections.out(*connection), (*sent % 60_001) as u16 + 1);
                     write!(&mut payload[DIGITS], "{sent:016}")?;
                     *sent += 1;

@@ -76,6 +76,30 @@ pub(super) fn at_least_once(options: &Options) -> Fallible<()> {
     Ok(())
 }
 
+pub(super) fn price_of_delivery(options: &Options) -> Fallible<()> {
+    let (server, count) = (Server::create(System::Postgres, &options.dir)?, flood(options));
+    let side = |rule: Rule| -> Fallible<_> {
+        let cluster = Cluster::start(options, &Setup { kind: Kind::Quorum, ..setup(options) })?;
+        rule.create(&cluster, &server)?;
+        let mut devices = Publishers::connect_some(&cluster, &[0], READING.len(), 200)?;
+        devices.window = 1;
+        Ok((rule, cluster, devices))
+    };
+    let mut sides = [side(AT_LEAST_ONCE)?, side(BEST_EFFORT)?];
+    let rounds = Rounds::run(options, || {
+        let [durable, plain] = sides.each_mut().map(|(rule, cluster, devices)| {
+            Cost::of(cluster, || {
+                devices.send(count).and_then(|_| rule.await_delivered(cluster, devices.acknowledged()))
+            })
+        });
+        Ok([durable?.cpu, plain?.cpu].map(|time| per_second(count, time)))
+    })?;
+    println!("Messages to PostgreSQL per CPU-second of a node, from 200 devices with one message in flight:");
+    rounds.print(0, "at_least_once");
+    rounds.print_ratio(1, 0, "best_effort (goal: at most 1.3)");
+    Ok(())
+}
+
 pub(super) fn beside_mosquitto(options: &Options) -> Fallible<()> {
     let (server, rate) = (Server::create(System::Postgres, &options.dir)?, options.scaled(LOW_RATE) as u64);
     let peer = Cluster::start(options, &Setup::of_peer("mosquitto")?[0])?;

@@ -24,9 +24,10 @@ settings! {
         /// open again.
         is_round_robin: bool = flag, ["bridge.mqtt.$name.round_robin": Flag = "off"];
         /// With `one`, an elected node holds the connection for the whole cluster, and the others send their messages
-        /// through it. Each node needs the same settings of the bridge.
-        has_one_connection: bool = |it| it.has_value("one"),
-            ["bridge.mqtt.$name.connections": OneOf["each_node", "one"] = "each_node"];
+        /// through it. Each node needs the same settings of the bridge. `auto` is `one` for a bridge with `at_least_once` that
+        /// subscribes or has a client id, unless that id or its state topic has `${node}`.
+        has_one_connection: Option<bool> = choice_converter([None, Some(false), Some(true)]),
+            ["bridge.mqtt.$name.connections": OneOf["auto", "each_node", "one"] = "auto"];
         /// With `connections = one`: a new node connects only after it has joined a cluster, or after `emqx_ctl bridges
         /// start`. So it cannot take the session of the cluster that it is about to join.
         waits_for_cluster: bool = flag, ["bridge.mqtt.$name.wait_for_cluster": Flag = "off"];
@@ -42,10 +43,10 @@ settings! {
         has_late_echoes: bool = flag, ["bridge.mqtt.$name.late_echoes": Boolean = "false"];
         /// `manual` waits for `emqx_ctl bridges start`.
         starts_itself: bool = |it| it.has_value("auto"), ["bridge.mqtt.$name.start_type": OneOf["manual", "auto"] = "auto"];
-        /// Client id at the other broker. In a cluster it needs `${node}`, the name of the node. Without a line it is random.
+        /// Client id at the other broker. `${node}` is the name of the node. Without a line it follows from the id of the cluster.
         client_id: String = string, ["bridge.mqtt.$name.clientid": Text];
         /// With `false` the other broker keeps the messages of the subscriptions while the bridge is away.
-        clean_start: bool = flag, ["bridge.mqtt.$name.clean_start": Boolean = "true"];
+        clean_start: bool = flag, ["bridge.mqtt.$name.clean_start": Boolean = "false"];
         /// Time for which the other broker keeps the session, with `mqttv5` and `clean_start = false`. Without a line
         /// there is no limit.
         session_expiry: Option<Duration> = |it| it.text().map(|text| value::duration(text).unwrap_or_default()),
@@ -54,8 +55,8 @@ settings! {
         username: String = string, ["bridge.mqtt.$name.username": Text];
         /// Its password.
         password: Secret = secret, ["bridge.mqtt.$name.password": Text];
-        /// Filters of the messages that go to the other broker, separated by commas. With `$share/GROUP/` before a filter, only one
-        /// node of a cluster sends each message.
+        /// Filters of the messages that go to the other broker, separated by commas. With `best_effort` each node sends each
+        /// message, unless the filter begins with `$share/GROUP/`.
         forwards: Vec<String> = list, ["bridge.mqtt.$name.forwards": Text];
         /// Prefix of their topics at the other broker. `${node}` is the name of the node.
         forward_mountpoint: String = string, ["bridge.mqtt.$name.forward_mountpoint": Text];
@@ -63,7 +64,7 @@ settings! {
             /// Filter of messages that come from the other broker.
             "bridge.mqtt.$name.subscription.$id.topic": Text;
             /// QoS of that subscription.
-            "bridge.mqtt.$name.subscription.$id.qos": Integer = "0";
+            "bridge.mqtt.$name.subscription.$id.qos": Integer = "1";
         };
         /// Prefix of their topics here.
         receive_mountpoint: String = string, ["bridge.mqtt.$name.receive_mountpoint": Text];
@@ -127,17 +128,19 @@ settings! {
         /// Most messages without an acknowledgement; 0 stands for 32. A distant broker needs more for the same rate.
         inflight_max: u16 = |it| value::integer(&string(it)).map_or(0, |max| max.clamp(0, 65_535) as u16),
             ["bridge.mqtt.$name.max_inflight_size": Integer = "0"];
-        /// Directory of the queue. Without a line it is below `data/buffers`. With `none` it is in memory, and a restart empties it.
+        /// Directory of a queue with `best_effort`. Without a line it is below `data/buffers`. With `none` it is in memory, and a crash empties it.
         queue_dir: Option<PathBuf> = |it| it.text().filter(|dir| !["", "none"].contains(dir)).map(|dir| reader.root.join(dir)),
             ["bridge.mqtt.$name.queue.replayq_dir": Text];
         has_queue_in_memory: bool = queue_dir.is_none() && reader.values.text(&format!("bridge.mqtt.{name}.queue.replayq_dir")).is_some();
         /// Outgoing messages that are queued while the other broker is away: `all`, those with QoS 1 and 2, or `none`.
         offline_qos_min: u8 = choice_converter([0, 1, 3]),
             ["bridge.mqtt.$name.queue.offline": OneOf["all", "qos12", "none"] = "all"];
-        /// With `at_least_once` a message is acknowledged when its copy is on a quorum of disks, and a full buffer refuses publishers.
-        is_at_least_once: bool = |it| it.has_value("at_least_once"),
-            ["bridge.mqtt.$name.delivery": OneOf["best_effort", "at_least_once"] = "best_effort"];
-        /// Size of the queue, beyond which the oldest messages are dropped. Without a line it is 2GB on disk. In memory it is at most 256MB.
+        names_delivery: bool = reader.values.text(&format!("bridge.mqtt.{name}.delivery")).is_some();
+        /// With `at_least_once` a message is acknowledged when its copy is on disk, and a full queue refuses publishers. A line
+        /// `queue.replayq_dir` makes `best_effort` the default.
+        is_at_least_once: bool = |it| it.has_value("at_least_once") && (names_delivery || (queue_dir.is_none() && !has_queue_in_memory)),
+            ["bridge.mqtt.$name.delivery": OneOf["best_effort", "at_least_once"] = "at_least_once"];
+        /// Size of the queue. Without a line it is a quarter of the smallest disk. In memory it is at most 256MB.
         queue_bytes_max: Option<u64> = nonzero(bytes), ["bridge.mqtt.$name.queue.max_total_size": ByteSize];
     }
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::back_ends::server::BackEndTls;
-use crate::reader::{Setting, bytes, choice_converter, duration, flag, secret, string};
+use crate::reader::{Setting, bytes, choice_converter, duration, flag, optional, secret, string};
 use crate::switches::EnabledList;
 use crate::table::settings;
 use crate::value::{self, Secret};
@@ -51,13 +51,14 @@ settings! {
         /// Age at which a waiting event is given up.
         request_ttl: Option<Duration> = |it| (!it.has_value("infinity")).then(|| duration(it)),
             ["web.hook.request_ttl": DurationOr["infinity"] = "infinity"];
-        /// With `at_least_once` a message is acknowledged when its event is on a quorum of disks, and a full buffer refuses publishers.
-        is_at_least_once: bool = |it| it.has_value("at_least_once"),
-            ["web.hook.delivery": OneOf["best_effort", "at_least_once"] = "best_effort"];
-        /// Place of the events that wait for the web server. With `disk` they outlive a restart of the node.
+        /// With `at_least_once` a message is acknowledged when its event is on disk, and a full buffer refuses publishers. A line
+        /// `web.hook.buffer_mode` makes `best_effort` the default.
+        is_at_least_once: bool = |it| it.has_value("at_least_once") && (it.written.is_some() || reader.values.text("web.hook.buffer_mode").is_none()),
+            ["web.hook.delivery": OneOf["best_effort", "at_least_once"] = "at_least_once"];
+        /// Place of the waiting events with `best_effort`. With `disk` they outlive a crash of the node.
         is_on_disk: bool = |it| it.has_value("disk"), ["web.hook.buffer_mode": OneOf["memory", "disk"] = "disk"];
-        /// Size of that buffer. A full buffer drops its oldest events, and counts them.
-        buffer_bytes_max: u64 = buffer_bytes, ["web.hook.max_buffer_bytes": ByteSize = "256MB"];
+        /// Size of the buffer. Without a line it is a quarter of the smallest disk, or 256MB in memory.
+        buffer_bytes_max: Option<u64> = optional(buffer_bytes), ["web.hook.max_buffer_bytes": ByteSize];
         /// The keys of the rules, with their JSON texts.
         rules: Vec<(String, String)> = |all| all.iter().flat_map(Setting::instances).map(|(_, it)| (it.key.clone(), string(&it))).collect(), {
             /// Posts a CONNECT, before its authentication: `{"action": "on_client_connect"}`.

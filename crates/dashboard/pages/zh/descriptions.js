@@ -707,13 +707,13 @@ export const descriptions = {
     "到 Web 服务器的最大连接数。同一客户端的事件按顺序发送。",
   "Sends the requests of further clients on a connection before the answer has come.":
     "在收到应答之前，就在同一连接上发送其他客户端的请求。",
-  "Place of the events that wait for the web server. With `disk` they outlive a restart of the node.":
-    "等待发送的事件的存放位置。使用 `disk` 时，节点重启后仍然保留。",
+  "Place of the waiting events with `best_effort`. With `disk` they outlive a crash of the node.":
+    "`best_effort` 时等待发送的事件的存放位置。使用 `disk` 时，节点崩溃后仍然保留。",
   "Time for the web server to answer. A request without an answer is repeated.":
     "等待 Web 服务器响应的时间。未得到响应的请求将被重发。",
   "Age at which a waiting event is given up.": "等待中的事件超过此时长后将被放弃。",
-  "Size of that buffer. A full buffer drops its oldest events, and counts them.":
-    "该缓冲区的大小。缓冲区满时丢弃最旧的事件并计数。",
+  "Size of the buffer. Without a line it is a quarter of the smallest disk, or 256MB in memory.":
+    "缓冲区的大小。未设置时为最小磁盘的四分之一，内存中为 256MB。",
   'Posts a CONNECT, before its authentication: `{"action": "on_client_connect"}`.':
     '上报事件：认证之前的 CONNECT。`{"action": "on_client_connect"}`。',
   'Posts the answer to a CONNECT, also a refusal: `{"action": "on_client_connack"}`.':
@@ -750,14 +750,14 @@ export const descriptions = {
   "Tells the other broker that this client is a bridge, so that it keeps retain flags and returns no message. Mosquitto and FlockMQ know this mode; some brokers refuse the connection.":
     "告知对端此客户端是桥接，使其保留 retain 标志且不回传消息。Mosquitto 和 FlockMQ 支持此模式；部分服务器会拒绝连接。",
   "`manual` waits for `emqx_ctl bridges start`.": "`manual` 表示等待 `emqx_ctl bridges start`。",
-  "Client id at the other broker. In a cluster it needs `${node}`, the name of the node. Without a line it is random.":
-    "在对端使用的客户端 ID。集群中需包含节点名称 `${node}`。未设置时随机生成。",
+  "Client id at the other broker. `${node}` is the name of the node. Without a line it follows from the id of the cluster.":
+    "在对端使用的客户端 ID。`${node}` 表示节点名称。未设置时由集群的 ID 得出。",
   "With `false` the other broker keeps the messages of the subscriptions while the bridge is away.":
     "为 `false` 时，对端在桥接离线期间保留订阅的消息。",
   "User name at the other broker.": "在对端使用的用户名。",
   "Its password.": "其密码。",
-  "Filters of the messages that go to the other broker, separated by commas. With `$share/GROUP/` before a filter, only one node of a cluster sends each message.":
-    "发往对端的消息的过滤器，以逗号分隔。过滤器前加 `$share/GROUP/` 时，每条消息只由集群中的一个节点发送。",
+  "Filters of the messages that go to the other broker, separated by commas. With `best_effort` each node sends each message, unless the filter begins with `$share/GROUP/`.":
+    "发往对端的消息的过滤器，以逗号分隔。`best_effort` 时每个节点都会发送每条消息，除非过滤器以 `$share/GROUP/` 开头。",
   "Prefix of their topics at the other broker. `${node}` is the name of the node.":
     "这些消息在对端的主题前缀。`${node}` 表示节点名称。",
   "Filter of messages that come from the other broker.": "来自对端的消息的过滤器。",
@@ -773,8 +773,8 @@ export const descriptions = {
     "其他地址，以逗号分隔。连接失败时桥接依次尝试这些地址。",
   "`on`: the bridge stays with any address that works. `off`: it returns to `address` as soon as that port is open again.":
     "`on`：桥接保持使用任一可用的地址。`off`：`address` 的端口恢复后立即切回。",
-  "With `one`, an elected node holds the connection for the whole cluster, and the others send their messages through it. Each node needs the same settings of the bridge.":
-    "为 `one` 时，由选出的一个节点为整个集群保持连接，其他节点通过它发送消息。每个节点都需要相同的桥接设置。",
+  "With `one`, an elected node holds the connection for the whole cluster, and the others send their messages through it. Each node needs the same settings of the bridge. `auto` is `one` for a bridge with `at_least_once` that subscribes or has a client id, unless that id or its state topic has `${node}`.":
+    "为 `one` 时，由选出的一个节点为整个集群保持连接，其他节点通过它发送消息。每个节点都需要相同的桥接设置。对于使用 `at_least_once` 且有订阅或客户端 ID 的桥接，`auto` 即 `one`，除非该 ID 或其状态主题含有 `${node}`。",
   "With `connections = one`: a new node connects only after it has joined a cluster, or after `emqx_ctl bridges start`. So it cannot take the session of the cluster that it is about to join.":
     "配合 `connections = one`：新节点仅在加入集群或执行 `emqx_ctl bridges start` 之后才连接，因此不会抢占其即将加入的集群的会话。",
   "Connects without `bridge_mode` if the other broker refuses that mode.": "对端拒绝 `bridge_mode` 时，改为不使用该模式连接。",
@@ -816,10 +816,10 @@ export const descriptions = {
     "等待应答的时限。超时后桥接重新连接，并重发未确认的消息。",
   "Most messages without an acknowledgement; 0 stands for 32. A distant broker needs more for the same rate.":
     "未确认消息的最大数量；0 表示 32。对端越远，达到同样速率所需的值越大。",
-  "Directory of the queue. Without a line it is below `data/buffers`. With `none` it is in memory, and a restart empties it.":
-    "队列的目录。未设置时位于 `data/buffers` 之下。设为 `none` 时队列在内存中，重启后清空。",
-  "Size of the queue, beyond which the oldest messages are dropped. Without a line it is 2GB on disk. In memory it is at most 256MB.":
-    "队列的大小，超出后丢弃最早的消息。未设置时磁盘上为 2GB。内存中最多为 256MB。",
+  "Directory of a queue with `best_effort`. Without a line it is below `data/buffers`. With `none` it is in memory, and a crash empties it.":
+    "`best_effort` 队列的目录。未设置时位于 `data/buffers` 之下。设为 `none` 时队列在内存中，崩溃后清空。",
+  "Size of the queue. Without a line it is a quarter of the smallest disk. In memory it is at most 256MB.":
+    "队列的大小。未设置时为最小磁盘的四分之一。内存中最多为 256MB。",
   "Lists the bridges of all running nodes, with their backlogs and errors.": "列出所有运行中节点的桥接及其积压和错误。",
   "Lists the bridges of a node.": "列出一个节点的桥接。",
   "Returns one bridge of a node.": "返回节点的一个桥接。",
@@ -1130,10 +1130,10 @@ export const descriptions = {
   "Waits up to 5 s for a message or event that fits FROM of rawsql, and returns it as ctx for a test.":
     "最多等待 5 秒，取得一条符合 rawsql 中 FROM 的消息或事件，作为测试的 ctx 返回。",
   "Lists the dead letters of all buffers of a rule.": "列出规则所有缓冲区的死信。",
-  "With `at_least_once` a message is acknowledged when its copy is on a quorum of disks, and a full buffer refuses publishers.":
-    "选择 `at_least_once` 时，副本写入多数节点的磁盘后才确认消息，缓冲区满时拒绝发布者。",
-  "With `at_least_once` a message is acknowledged when its event is on a quorum of disks, and a full buffer refuses publishers.":
-    "选择 `at_least_once` 时，事件写入多数节点的磁盘后才确认消息，缓冲区满时拒绝发布者。",
+  "With `at_least_once` a message is acknowledged when its copy is on disk, and a full queue refuses publishers. A line `queue.replayq_dir` makes `best_effort` the default.":
+    "选择 `at_least_once` 时，副本写入磁盘后才确认消息，队列满时拒绝发布者。设置 `queue.replayq_dir` 后默认为 `best_effort`。",
+  "With `at_least_once` a message is acknowledged when its event is on disk, and a full buffer refuses publishers. A line `web.hook.buffer_mode` makes `best_effort` the default.":
+    "选择 `at_least_once` 时，事件写入磁盘后才确认消息，缓冲区满时拒绝发布者。设置 `web.hook.buffer_mode` 后默认为 `best_effort`。",
   "Sends the refused records of a rule again.": "重新发送规则被拒绝的记录。",
   "Deletes the refused records of a rule.": "删除规则被拒绝的记录。",
   "Creates a resource. Fields: type, config, id, description. With test=true this node only tries to connect.":

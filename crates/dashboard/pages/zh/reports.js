@@ -243,6 +243,9 @@ export const reports = {
     "{+name} 的死信已达上限，因此拒绝 {n} 个键的消息",
   "newer dead letters have replaced them": "已被更新的死信取代",
   "The web hook posts no events: {+why}": "Web Hook 不发送事件：{+why}",
+  "it has no buffer {}": "该节点没有缓冲区 {}",
+  "the resource is disabled, so the records of its actions wait. When a buffer is full, its publishers wait too":
+    "资源已停用，其动作的记录会等待。缓冲区满时，发布者也会等待",
   "the rule is disabled, so at_least_once does not hold: new messages are acknowledged, but never reach its sinks. Waiting records are still sent":
     "规则已停用，at_least_once 不再成立：新消息会被确认，但不会到达其目标。等待中的记录仍会发送",
   "there is no buffer {name}": "没有缓冲区 {name}",

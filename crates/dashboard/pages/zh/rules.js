@@ -150,8 +150,8 @@ export const rules = {
   "At least once": "至少一次",
   "Records wait on one node. They can be lost with that node, and a full buffer drops the oldest.":
     "记录在单个节点上等待，可能随该节点一起丢失；缓冲区满时丢弃最早的记录。",
-  "An acknowledged message arrives even if a node dies. A full buffer refuses publishers. Needs `mqtt.session_durability = quorum`.":
-    "即使节点宕机，已确认的消息也会送达；缓冲区满时拒绝发布者。需要 `mqtt.session_durability = quorum`。",
+  "An acknowledged message arrives even if a node dies. A full buffer refuses publishers.":
+    "即使节点宕机，已确认的消息也会送达；缓冲区满时拒绝发布者。",
   "In a template, {column} is a column that SELECT names. {id} lets a receiver remove duplicates.":
     "模板中的 {column} 是 SELECT 选出的字段。接收方可用 {id} 去重。",
   "Runs on {nodes}": "运行于 {nodes}",
@@ -174,5 +174,6 @@ export const rules = {
   "A buffer has dead letters": "缓冲区中有死信",
   "The receiver has refused these records.": "接收方拒绝了这些记录。",
   "Read their causes under Rules, Buffers. Then resend or delete them.": "在“规则”的“缓冲区”页查看原因，然后重发或删除。",
-  "A resource that is off has no connection, and its actions discard their results.": "关闭的资源没有连接，其动作会丢弃结果。",
+  "A resource that is off has no connection, and the records of its actions wait. When a buffer is full, its publishers wait too.":
+    "关闭的资源没有连接，其动作的记录会等待。缓冲区满时，发布者也会等待。",
 };

@@ -30,6 +30,12 @@ pub struct BridgeRole {
     pub(super) is_active: bool,
     pub(super) state: BridgeState,
     pub(super) error: Option<String>,
+    /// The filters of the messages that the node forwards for its own clients.
+    #[serde(default)]
+    pub(super) forwards: Vec<String>,
+    /// True while the node starts, joins or stops. Its bridges then say nothing about its settings.
+    #[serde(default)]
+    pub(super) is_changing: bool,
 }
 
 /// The answers of the running peers; `None` for a silent one.

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use broker::replica::Records;
+use broker::replica::{RecordTrigger, Records};
 use broker::{DropReason, Event, EventKind, Selector, SelectorScope};
 use mqtt::topic::ParsedFilter;
 use mqtt::{Epoch, MessageRef, QoS};
-use node::{BackpressureLookup, Node, Observer, ObserverHandle, Subscriber};
+use node::{AckHold, BackpressureLookup, Node, Observer, ObserverHandle, Subscriber};
 
 use super::setup::{BridgeSetup, Connections};
 use super::status::Counters;
@@ -20,7 +20,7 @@ use crate::sinks::mqtt::target::Mountpoint;
 pub(super) enum ForwarderRegistration {
     /// The forwarder subscribes, as in EMQ X 4.4, and so gets the messages of all nodes.
     Subscribed(Subscriber<Forwarder>),
-    /// With `at_least_once` or one connection, the forwarder observes the messages published on this node, before they are
+    /// With `at_least_once` or one connection, the forwarder usually observes the messages published on this node, before they are
     /// acknowledged.
     Observing(ObserverHandle<Forwarder>),
 }
@@ -28,9 +28,15 @@ pub(super) enum ForwarderRegistration {
 impl ForwarderRegistration {
     /// Replaces the registered forwarder by `new`, without missing a message.
     pub async fn replace_forwarder(place: &mut Option<ForwarderRegistration>, node: &Node, new: Forwarder) {
-        match (&*place, new.observes()) {
+        match (&*place, new.observes) {
             (Some(ForwarderRegistration::Observing(observation)), true) => observation.update(|old| *old = new),
-            (_, true) => *place = Some(ForwarderRegistration::Observing(node.add_observer(new))),
+            (_, true) => {
+                // A subscriber stays until the messages on their way between the shards have reached it.
+                let _subscriber = place.replace(ForwarderRegistration::Observing(node.add_observer(new)));
+                for _ in 0..2 {
+                    node.wait_for_shards().await;
+                }
+            }
             (Some(ForwarderRegistration::Subscribed(subscriber)), false) => {
                 subscriber.subscribe(new.clone(), new.filters).await
             }
@@ -51,6 +57,8 @@ pub(super) struct RecordBuilder {
     broker: u64,
     mountpoint: Mountpoint,
     topics: TopicMap,
+    /// 1 with `at_least_once`, as only an acknowledgement shows that the remote broker has a message.
+    qos_min: QoS,
 }
 
 impl RecordBuilder {
@@ -60,12 +68,13 @@ impl RecordBuilder {
             broker: setup.broker,
             mountpoint: setup.forward_mountpoint.clone(),
             topics: setup.outgoing_topics.clone(),
+            qos_min: if setup.queue.storage.is_durable() { QoS::AtLeastOnce } else { QoS::AtMostOnce },
         }
     }
 
-    /// Returns the record of a message, with its QoS at the remote broker. `None` if the message would cause a loop.
+    /// Returns the record of a message, and its QoS within the limit of its topic. `None` if the message would cause a loop.
     pub fn build(&self, message: &MessageRef<'_>, now: Epoch) -> Option<(Record, QoS)> {
-        let mounted = || (self.mountpoint.mount(message.topic), message.qos);
+        let mounted = || (self.mountpoint.mount(message.topic), QoS::ExactlyOnce);
         let (topic, qos_max) = self.topics.map(message.topic).unwrap_or_else(mounted);
         // If a prefix makes the topic too long, the topic is left empty, and the record later becomes a dead letter.
         let (topic, qos) = (&topic.unwrap_or_default(), message.qos.min(qos_max));
@@ -75,7 +84,8 @@ impl RecordBuilder {
         // Records are ordered per publisher. So a denied message delays only the messages of its own publisher, and only
         // that publisher is refused at the dead letter limit.
         let key = order_key(message.publisher_id());
-        Some((to_record(&MessageRef { topic, qos, ..*message }, key, now), qos))
+        let sent = MessageRef { topic, qos: qos.max(self.qos_min).min(qos_max), ..*message };
+        Some((to_record(&sent, key, now), qos))
     }
 }
 
@@ -90,7 +100,8 @@ pub(super) fn to_record(message: &MessageRef<'_>, key: u64, now: Epoch) -> Recor
 pub(super) struct Forwarder {
     builder: RecordBuilder,
     filters: Vec<String>,
-    connections: Connections,
+    /// See [`ForwarderRegistration`].
+    observes: bool,
     offline_qos_min: u8,
     /// True while the connection to the remote broker is known to be down.
     is_down: Arc<AtomicBool>,
@@ -106,7 +117,7 @@ impl Forwarder {
         Forwarder {
             builder: RecordBuilder::new(setup),
             filters: setup.forwards.clone(),
-            connections: setup.connections,
+            observes: !setup.hears_peers && (queue.is_durable() || setup.connections != Connections::EachNode),
             offline_qos_min: setup.offline_qos_min,
             is_down,
             queue,
@@ -116,26 +127,7 @@ impl Forwarder {
         }
     }
 
-    fn observes(&self) -> bool {
-        self.has_buffers() || self.connections != Connections::EachNode
-    }
-}
-
-impl Observer for Forwarder {
-    fn selector(&self) -> Selector {
-        let filters = self.filters.iter().filter_map(|text| Some(ParsedFilter::parse(text, None)?.filter().to_owned()));
-        let scope = SelectorScope::Topics(filters.collect());
-        Selector::new(self.observes().then_some(EventKind::Published).as_slice(), scope.clone()).and_sink(scope)
-    }
-
-    fn on_event(&mut self, event: &Event<'_>, now: Epoch) {
-        if let Event::Published { message, .. } = event {
-            self.replicated.trigger = event.into();
-            self.on_message(message, now);
-        }
-    }
-
-    fn on_message(&mut self, message: &MessageRef<'_>, now: Epoch) {
+    fn forward(&mut self, message: &MessageRef<'_>, trigger: RecordTrigger, now: Epoch) {
         let Some((record, qos)) = self.builder.build(message, now) else {
             self.counters.looped.fetch_add(1, Ordering::Relaxed);
             return;
@@ -143,12 +135,33 @@ impl Observer for Forwarder {
         if (qos as u8) < self.offline_qos_min && self.is_down.load(Ordering::Relaxed) {
             return;
         }
+        self.replicated.trigger = trigger;
         self.records.extend(self.queue.try_add_to_raft_batch(record, &mut self.replicated));
         self.counters.queued.fetch_add(1, Ordering::Relaxed);
     }
+}
+
+impl Observer for Forwarder {
+    fn selector(&self) -> Selector {
+        let filters = self.filters.iter().filter_map(|text| Some(ParsedFilter::parse(text, None)?.filter().to_owned()));
+        Selector::new(
+            self.observes.then_some(EventKind::Published).as_slice(),
+            SelectorScope::Topics(filters.collect()),
+        )
+    }
+
+    fn on_event(&mut self, event: &Event<'_>, now: Epoch) {
+        if let Event::Published { message, .. } = event {
+            self.forward(message, event.into(), now);
+        }
+    }
+
+    fn on_message(&mut self, message: &MessageRef<'_>, now: Epoch) {
+        self.forward(message, RecordTrigger::Published(message.qos), now);
+    }
 
     fn has_buffers(&self) -> bool {
-        self.queue.replicated_buffer().is_some()
+        self.queue.is_durable()
     }
 
     fn backpressure(&self, event: &Event<'_>, _: Epoch, of: BackpressureLookup<'_>) -> Option<DropReason> {
@@ -159,6 +172,10 @@ impl Observer for Forwarder {
 
     fn pending_records(&mut self) -> Option<&mut Records> {
         Some(&mut self.replicated)
+    }
+
+    fn on_ack_hold(&mut self, hold: &Arc<AckHold>) {
+        self.queue.push_all_before_ack(&mut self.records, hold);
     }
 
     fn end_turn(&mut self) {

@@ -20,7 +20,7 @@ pub fn import_queue(settings: &Settings, name: &str, messages: &[Message], now: 
         };
         let builder = RecordBuilder::new(&setup);
         let records = messages.iter().filter_map(|message| Some(builder.build(&message.view(), now)?.0));
-        replace_disk_buffer(directory, setup.queue.bytes_max, records.collect())
+        replace_disk_buffer(directory, setup.queue.bytes_max.unwrap_or(u64::MAX), records.collect())
             .map_err(|why| format!("{}: {why}", directory.display()))
     };
     store().map_err(|why: String| format!("The unsent messages of the bridge {name} cannot be stored: {why}"))

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
+use super::election::Poll;
 use super::forwarder::{Forwarder, ForwarderRegistration};
 use super::link::{BridgeConnection, BridgeServices};
 use super::setup::{BridgeSetup, Connections};
@@ -62,7 +63,9 @@ impl Bridge {
         }
         let starts = setup.starts_itself || self.link.is_some();
         self.stop().await;
+        let hears_peers = self.setup.hears_peers && setup.covers_peers;
         (self.setup, self.is_configured) = (setup, true);
+        self.setup.hears_peers = hears_peers;
         if !starts {
             self.replace_forwarder().await;
         } else if let Err(why) = self.start().await {
@@ -78,8 +81,11 @@ impl Bridge {
     }
 
     async fn start(&mut self) -> Result<(), String> {
+        let cluster = self.services.node.cluster_id().await;
         let open = || match self.setup.connections {
-            Connections::EachNode => Link::Own(BridgeConnection::open(&self.setup, &self.services, &self.is_down)),
+            Connections::EachNode => {
+                Link::Own(BridgeConnection::open(&self.setup, cluster, &self.services, &self.is_down))
+            }
             Connections::One { .. } => {
                 let shared = SharedConnection::open(&self.setup, &self.services, &self.is_down);
                 self.shared.lock().insert(self.setup.name.clone(), shared.clone());
@@ -105,6 +111,23 @@ impl Bridge {
         if let Some(queue) = self.queue.clone().filter(|_| self.forwarder.is_some() || self.link.is_some()) {
             let forwarder = Forwarder::new(&self.setup, queue, self.services.counters.clone(), self.is_down.clone());
             ForwarderRegistration::replace_forwarder(&mut self.forwarder, &self.services.node, forwarder).await;
+            let state = (self.setup.forwards.clone(), self.setup.hears_peers);
+            self.services.forwarding.lock().insert(self.setup.name.clone(), state);
+        }
+    }
+
+    pub fn covers_peers(&self) -> bool {
+        self.setup.covers_peers && self.forwarder.is_some()
+    }
+
+    /// Makes the forwarder hear the whole cluster while a peer does not forward the messages of its own clients.
+    pub async fn cover_peers(&mut self, poll: &Poll) {
+        let hears_peers = poll.iter().any(|(_, role)| match role.as_ref().filter(|role| !role.is_changing) {
+            Some(role) => self.setup.forwards.iter().any(|filter| !role.forwards.contains(filter)),
+            None => self.setup.hears_peers,
+        });
+        if self.covers_peers() && std::mem::replace(&mut self.setup.hears_peers, hears_peers) != hears_peers {
+            self.replace_forwarder().await;
         }
     }
 
@@ -131,6 +154,7 @@ impl Bridge {
 
     pub async fn unload(&mut self) {
         (self.forwarder, self.is_configured) = (None, false);
+        self.services.forwarding.lock().remove(&self.setup.name);
         self.stop_and_hand_over().await;
     }
 
@@ -142,7 +166,7 @@ impl Bridge {
             | BridgeChange::DeleteForward(_)
             | BridgeChange::AddSubscription(_)
             | BridgeChange::DeleteSubscription(_)
-                if self.setup.connections != Connections::EachNode =>
+                if self.setup.connections != Connections::EachNode && self.services.node.has_peers() =>
             {
                 return Err("with connections = one all nodes need the same topics: change the settings".into());
             }
@@ -152,6 +176,12 @@ impl Bridge {
             BridgeChange::DeleteSubscription(filter) => _ = self.setup.subscriptions.remove(filter),
         }
         match (change, &self.link) {
+            (BridgeChange::Start | BridgeChange::Stop, _) => {}
+            // The shared connection has a copy of the settings.
+            (_, Some(Link::Shared(_))) => {
+                self.stop().await;
+                self.start().await?;
+            }
             (BridgeChange::AddForward(_) | BridgeChange::DeleteForward(_), _) => self.replace_forwarder().await,
             (BridgeChange::AddSubscription(_) | BridgeChange::DeleteSubscription(_), Some(Link::Own(link))) => {
                 link.subscribe(&self.setup.subscriptions)

@@ -1,11 +1,14 @@
 //! The connection of a started bridge, with its alarm.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use cluster::ClusterId;
 use connectors::mqtt::{Client, Status, Subscriptions};
 use node::Node;
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -25,12 +28,16 @@ use crate::sinks::mqtt::subscribed::RemoteFilterFile;
 /// Maximum time that a command waits for the confirmation of the remote broker.
 const CONFIRM_LIMIT: Duration = Duration::from_secs(15);
 
+type Forwarding = BTreeMap<String, (Vec<String>, bool)>;
+
 /// The parts of the node that all bridges use.
 #[derive(Clone)]
 pub(super) struct BridgeServices {
     pub node: Arc<Node>,
     pub delivery: Delivery,
     pub counters: Arc<Counters>,
+    /// The filters of each bridge that has a forwarder, and whether that hears the peers.
+    pub forwarding: Arc<Mutex<Forwarding>>,
 }
 
 impl BridgeServices {
@@ -56,8 +63,14 @@ pub(super) struct BridgeConnection {
 
 impl BridgeConnection {
     /// Starts to connect. The connection keeps `is_down` up to date.
-    pub fn open(setup: &BridgeSetup, services: &BridgeServices, is_down: &Arc<AtomicBool>) -> BridgeConnection {
-        let BridgeServices { node, delivery, counters } = services;
+    pub fn open(
+        setup: &BridgeSetup,
+        cluster: ClusterId,
+        services: &BridgeServices,
+        is_down: &Arc<AtomicBool>,
+    ) -> BridgeConnection {
+        let BridgeServices { node, delivery, counters, .. } = services;
+        let setup = &setup.in_cluster(cluster, node.name());
         let listener = format!("{}/{}", node.name(), setup.name);
         let may_echo = !setup.options.version.is_v5() && !setup.options.bridge_mode;
         let own_echoes = (may_echo && !setup.has_late_echoes).then(Arc::<OwnEchoes>::default);

@@ -3,21 +3,20 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use cluster::ClusterId;
 use connectors::Server;
 use connectors::mqtt::{BridgeOptions, Options, Subscriptions};
 use mqtt::packet::{RetainHandling, SubscriptionOptions};
 use mqtt::topic::ParsedFilter;
 use mqtt::{QoS, Version};
 use platform::file_versions::FileVersions;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::topics::TopicMap;
-use crate::delivery::{QueueOptions, Storage};
+use crate::delivery::{MEMORY_BYTES_DEFAULT, QueueOptions, Storage};
 use crate::sinks::mqtt::BATCH_MAX;
-use crate::sinks::mqtt::target::{
-    Address, INFLIGHT_DEFAULT, Mountpoint, parse_filter, with_random_suffix, without_missing_examples,
-};
+use crate::sinks::mqtt::target::{Address, INFLIGHT_DEFAULT, Mountpoint, parse_filter, without_missing_examples};
 
-const DISK_BYTES_DEFAULT: u64 = 2 << 30;
 /// The payloads of the state topic.
 pub(super) const UP: &[u8] = b"1";
 pub(super) const DOWN: &[u8] = b"0";
@@ -39,6 +38,9 @@ pub struct BridgeSetup {
     pub(super) outgoing_topics: TopicMap,
     pub(super) incoming_topics: TopicMap,
     pub(super) connections: Connections,
+    /// Whether the bridge forwards for the nodes that lack it. `hears_peers` is true while there are such nodes.
+    pub(super) covers_peers: bool,
+    pub(super) hears_peers: bool,
     pub(super) syncs_retained: bool,
     pub(super) state_topic: Option<String>,
     /// Outgoing messages with a lower QoS are dropped while the remote broker is away.
@@ -79,7 +81,7 @@ impl BridgeSetup {
                 .find(|version| version.level() == bridge.level)
                 .unwrap_or(Version::V311),
             client_id: match &*bridge.client_id {
-                "" => with_random_suffix("bridge"),
+                "" => "bridge".into(),
                 id => id.replace("${node}", node),
             },
             username: bridge.username.clone(),
@@ -116,6 +118,8 @@ impl BridgeSetup {
             outgoing_topics: outgoing_topics.clone(),
             incoming_topics: incoming_topics.clone(),
             connections,
+            covers_peers: bridge.is_at_least_once && !bridge.names_delivery && bridge.has_one_connection != Some(true),
+            hears_peers: false,
             syncs_retained: bridge.syncs_retained,
             state_topic,
             offline_qos_min: bridge.offline_qos_min,
@@ -127,6 +131,16 @@ impl BridgeSetup {
         outgoing_topics.filters().try_for_each(|(filter, _)| setup.add_forward(filter))?;
         incoming_topics.filters().try_for_each(|(filter, qos)| setup.add_subscription(filter, qos as u8))?;
         Ok(setup)
+    }
+
+    /// Returns the settings for a connection. A default client id lasts as long as the cluster, and so does its session.
+    pub(super) fn in_cluster(&self, cluster: ClusterId, node: &str) -> BridgeSetup {
+        let (mut setup, node) = (self.clone(), if self.connections == Connections::EachNode { node } else { "" });
+        if self.origin.0.client_id.is_empty() {
+            let hash = xxh3_64(format!("{} {} {node}", cluster.id, self.name).as_bytes());
+            setup.options.client_id = format!("bridge_{:012x}", hash >> 16);
+        }
+        setup
     }
 
     /// True if both come from the same settings and TLS files. Commands may have changed their topics since.
@@ -182,13 +196,17 @@ impl BridgeSetup {
 }
 
 fn read_connections(bridge: &config::Bridge) -> Result<Connections, String> {
-    if !bridge.has_one_connection {
+    let names_node = bridge.client_id.contains("${node}") || bridge.state_topic.contains("${node}");
+    // Several connections would each bring the incoming messages, or take a fixed client id from each other.
+    let receives = !bridge.subscriptions.is_empty() || bridge.topics.iter().any(|topic| topic.is_incoming);
+    let needs_one = bridge.is_at_least_once && !names_node && (receives || !bridge.client_id.is_empty());
+    if !bridge.has_one_connection.unwrap_or(needs_one) {
         return match bridge.waits_for_cluster {
             true => Err("wait_for_cluster needs connections = one".into()),
             false => Ok(Connections::EachNode),
         };
     }
-    if bridge.client_id.contains("${node}") || bridge.state_topic.contains("${node}") {
+    if names_node {
         return Err("with connections = one, clientid and state_topic must not contain ${node}".into());
     }
     Ok(Connections::One { waits_for_cluster: bridge.waits_for_cluster })
@@ -197,7 +215,7 @@ fn read_connections(bridge: &config::Bridge) -> Result<Connections, String> {
 fn queue_options(bridge: &config::Bridge) -> QueueOptions {
     // No batch delay is needed: the next batch fills while the previous batch is in flight.
     let usual = QueueOptions { batch_size: BATCH_MAX, batch_time: Duration::ZERO, ..QueueOptions::default() };
-    let bytes_max = bridge.queue_bytes_max.unwrap_or(DISK_BYTES_DEFAULT);
+    let bytes_max = bridge.queue_bytes_max;
     match &bridge.queue_dir {
         _ if bridge.is_at_least_once => QueueOptions { storage: Storage::Replicated, bytes_max, ..usual },
         // Configuration files often give all bridges the same directory, so each bridge gets a subdirectory.
@@ -208,6 +226,6 @@ fn queue_options(bridge: &config::Bridge) -> QueueOptions {
         },
         None if !bridge.has_queue_in_memory => QueueOptions { storage: Storage::Disk, bytes_max, ..usual },
         // The limit is capped for a memory queue: EMQ X 4.4 ships with 5GB, but applies that size only to a disk queue.
-        None => QueueOptions { bytes_max: bytes_max.min(usual.bytes_max), ..usual },
+        None => QueueOptions { bytes_max: bytes_max.map(|bytes| bytes.min(MEMORY_BYTES_DEFAULT)), ..usual },
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use cluster::ClusterId;
 use node::LifecyclePhase;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -16,10 +17,10 @@ use tokio::time::timeout;
 
 use super::election::{BridgeRole, Election, Poll, StartMarker, poll_peers};
 use super::link::{BridgeConnection, BridgeServices};
-use super::relay::{self, Reassembly, RelayAnswer, RelayPart};
 use super::retained::RestoringSink;
 use super::setup::{BridgeSetup, Connections};
 use super::status::BridgeState;
+use crate::delivery::relay::{self, Reassembly, RelayAnswer, RelayPart};
 use crate::delivery::{BoxFuture, KeyOrdering, Outcome, ProbeResult, Record, Sink, SinkLimits};
 use crate::sinks::mqtt::{self, BATCH_MAX};
 use crate::source::election::POLL_INTERVAL;
@@ -86,7 +87,7 @@ impl SharedConnection {
     pub fn role(&self) -> BridgeRole {
         let (state, error) = self.own.lock().as_ref().map_or((BridgeState::Connecting, None), BridgeConnection::state);
         let [is_candidate, is_active] = [&self.is_candidate, &self.is_active].map(|flag| flag.load(Ordering::Relaxed));
-        BridgeRole { is_candidate, is_active, state, error }
+        BridgeRole { is_candidate, is_active, state, error, ..BridgeRole::default() }
     }
 
     /// Takes part in the election until the bridge is stopped.
@@ -94,35 +95,42 @@ impl SharedConnection {
         let node = &self.services.node;
         let (mut election, mut marker) = (Election::new(node.name(), &self.setup.name), StartMarker::new(node));
         let needs_marker = self.setup.connections == Connections::One { waits_for_cluster: true };
+        let mut last_cluster = None;
         loop {
             let survey = async {
                 let is_running = node.phase() == LifecyclePhase::Running && !node.is_joining();
                 let waits = is_running && needs_marker && !marker.allows(node).await;
                 self.is_candidate.store(is_running && !waits, Ordering::Relaxed);
-                (waits, poll_peers(node, &self.setup.name).await)
+                (waits, poll_peers(node, &self.setup.name).await, node.cluster_id().await)
             };
-            let (waits, poll) = tokio::select! {
+            let (waits, poll, cluster) = tokio::select! {
                 () = self.stop.notified() => break,
                 result = survey => result,
             };
-            self.set_active(election.decide(&self.role(), node.phase(), &poll)).await;
+            // A node that has joined a cluster leaves the connection to the node that has it there.
+            if last_cluster.replace(cluster.id) != Some(cluster.id) {
+                self.set_active(None).await;
+            }
+            self.set_active(election.decide(&self.role(), node.phase(), &poll).then_some(cluster)).await;
             self.update_holder(&poll, waits.then_some(WAITS));
             if timeout(POLL_INTERVAL, self.stop.notified()).await.is_ok() {
                 break;
             }
         }
         self.is_candidate.store(false, Ordering::Relaxed);
-        self.set_active(false).await;
+        self.set_active(None).await;
         self.holder.send_replace(Holder { error: Some("the bridge is stopped".into()), ..Holder::default() });
     }
 
-    async fn set_active(&self, is_active: bool) {
+    /// Opens the connection for a cluster, or closes it.
+    async fn set_active(&self, cluster: Option<ClusterId>) {
+        let is_active = cluster.is_some();
         if is_active == self.is_active.load(Ordering::Relaxed) {
             return;
         }
         tracing::info!(bridge = self.setup.name, is_active, "the role of this node for a bridge has changed");
         self.services.set_alarm(&self.setup.name, None);
-        let new = is_active.then(|| BridgeConnection::open(&self.setup, &self.services, &self.is_down));
+        let new = cluster.map(|cluster| BridgeConnection::open(&self.setup, cluster, &self.services, &self.is_down));
         let old = std::mem::replace(&mut *self.own.lock(), new);
         if let Some(old) = old {
             old.close().await;
@@ -200,7 +208,7 @@ impl SharedConnection {
         };
         tokio::select! {
             biased;
-            outcomes = relay::send(&self.services.node, &peer, &self.setup.name, batch) => outcomes,
+            outcomes = relay::send(&self.services.node, &peer, ("BridgeRelay", &self.setup.name), batch) => outcomes,
             () = async { drop(holder.wait_for(is_replaced).await) } => Err(format!("{peer} no longer has the connection")),
         }
     }

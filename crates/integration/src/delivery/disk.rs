@@ -49,9 +49,10 @@ pub(super) struct DiskJobReport {
 }
 
 impl DiskBuffer {
-    pub async fn open(directory: PathBuf, bytes_max: u64) -> Result<DiskBuffer, String> {
+    /// Each job sets the size limit.
+    pub async fn open(directory: PathBuf) -> Result<DiskBuffer, String> {
         let opening = spawn_blocking(move || {
-            match Spool::open(&directory, bytes_max, u64::from_ne_bytes(platform::random::bytes())) {
+            match Spool::open(&directory, u64::MAX, u64::from_ne_bytes(platform::random::bytes())) {
                 Ok(spool) => Ok(DiskBuffer { directory, spool: Arc::new(Mutex::new(spool)) }),
                 Err(why) => Err(format!("{}: {why}", directory.display())),
             }
@@ -93,7 +94,7 @@ pub(super) async fn await_job<T>(job: impl Future<Output = Result<T, tokio::task
 
 impl DiskJob {
     fn run(self, spool: &mut Spool, setup: &QueueSetup, report: &mut DiskJobReport) -> io::Result<()> {
-        spool.bytes_max = setup.options.bytes_max;
+        spool.bytes_max = setup.eviction_threshold(|| spool.used_bytes());
         self.finished.iter().for_each(|number| spool.finish(*number));
         let mut drop_record = |record: &Record, cause| {
             (report.dropped, report.drop_cause) = (report.dropped + 1, Some(cause));

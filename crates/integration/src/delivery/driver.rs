@@ -2,8 +2,10 @@
 
 use std::borrow::Cow;
 use std::mem::take;
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
@@ -17,17 +19,23 @@ use tokio::time::{Instant, sleep_until};
 use super::alarms::{Alarms, QueueSnapshot};
 use super::attempts::SendAttempts;
 use super::disk::{DiskBuffer, DiskJob, DiskJobReport, await_job};
+use super::hand_over::PeerSink;
 use super::holds::DelayedAcks;
 use super::metrics::age_ms;
-use super::options::{QueueSetup, READ_BYTES_MIN, WINDOW_BYTES};
+use super::options::{QueueSetup, READ_BYTES_MIN, Storage, UNWRITTEN_BYTES_MAX, WINDOW_BYTES};
 use super::queue::{CLOSED, Phase, QueueState, SharedQueue};
+use super::sink::Sink;
 
 /// Time for which a queue keeps sending its remaining records after it is closed.
 pub(super) const CLOSE_MS: u64 = 5_000;
+/// Time in which the last records of a stopping node reach the Raft log and their consumer.
+const LOG_MS: u64 = 300;
 /// Interval of disk syncs and alarm checks, while the queue has records or active alarms.
 const TICK_MS: u64 = 1_000;
 /// Delay before the next attempt to open a buffer directory after a failure.
 const REOPEN_MS: u64 = 5_000;
+/// Time that the sink gets for a record before a hand-over begins. So the records of a working sink keep their order.
+const HAND_OVER_AGE_MS: u64 = 1_000;
 
 pub(super) struct Driver {
     shared: Arc<SharedQueue>,
@@ -36,6 +44,9 @@ pub(super) struct Driver {
     effects: Effects,
     attempts: SendAttempts,
     holds: DelayedAcks,
+    peers: Option<Arc<PeerSink>>,
+    /// True while `peers` gets the records instead of the sink.
+    sends_to_peers: bool,
     /// The sequence number for the next record of a memory buffer. A disk buffer numbers its records itself.
     next_number: u64,
     disk: Option<DiskState>,
@@ -74,6 +85,8 @@ impl Driver {
     pub fn new(shared: Arc<SharedQueue>, alarms: Alarms) -> Driver {
         Driver {
             setup: shared.setup(),
+            peers: shared.setup().node.clone().map(|node| Arc::new(PeerSink::new(node, &shared.name))),
+            sends_to_peers: false,
             shared,
             started: Instant::now(),
             effects: Effects::default(),
@@ -96,17 +109,17 @@ impl Driver {
         let mut timer = pin!(sleep_until(self.started));
         self.with_state(Driver::configure);
         // The buffer may have been on disk before the node restarted.
-        if self.setup.directory.is_none() && self.shared.own_directory.exists() {
-            let opening = DiskBuffer::open(self.shared.own_directory.clone(), self.setup.options.bytes_max);
-            self.disk = opening.await.ok().map(DiskState::new);
+        let own = &self.shared.own_directory;
+        if self.setup.directory.as_ref() != Some(own) && own.exists() {
+            self.disk = DiskBuffer::open(own.clone()).await.ok().map(DiskState::new);
         }
         // Opens the files first, so that they are removed even if the queue is deleted immediately.
-        self.change_storage().await;
+        self.change_storage(self.setup.directory.clone()).await;
         loop {
             let wake_at = match self.with_state(Driver::run_iteration) {
                 NextAction::Wait(time) => time.map(|time| self.started + Duration::from_millis(time.0)),
                 NextAction::ChangeStorage => {
-                    self.change_storage().await;
+                    self.change_storage(self.setup.directory.clone()).await;
                     continue;
                 }
                 NextAction::End => return self.shut_down().await,
@@ -164,31 +177,50 @@ impl Driver {
             state.is_loaded = false;
             return NextAction::ChangeStorage;
         }
-        if self.is_ready_to_end(state, time.now) {
+        if state.phase == Phase::Closing && !state.is_doomed && self.waits_for_log(time.now) {
+            self.fetch_at = Some(time.now.plus(LOG_MS / 10));
+        } else if self.is_ready_to_end(state, time.now) {
             state.phase = state.phase.max(if state.is_doomed { Phase::Deleted } else { Phase::Closed });
             return NextAction::End;
         }
+        // The disk of a node that leaves keeps nothing, so its acknowledgements wait for the sink or a peer.
+        let is_synced = self.disk.as_ref().is_some_and(|disk| disk.is_synced && disk.running.is_none());
+        if is_synced && self.setup.options.storage == Storage::Synced && !self.shared.is_handing_over() {
+            self.holds.release_all();
+        }
         self.fetch_from_inbox(state, time);
         let may_send = !is_moving && !self.shared.is_paused();
-        if (self.disk.is_none() || state.is_doomed) && self.close_at.is_some_and(|at| time.now.plus(CLOSE_MS / 2) >= at)
-        {
+        if state.is_doomed && self.close_at.is_some_and(|at| time.now.plus(CLOSE_MS / 2) >= at) {
             // Stops waiting for earlier events in other buffers, because held records would be lost when the queue closes.
             state.machine.turns.stop_waiting();
         }
+        let peers = self.choose_peers(state, time);
         if may_send {
-            state.machine.set_limits(self.setup.limits());
+            state.machine.set_limits(peers.as_ref().map_or_else(|| self.setup.limits(), |peers| peers.limits()));
             state.machine.run_due_work(time, &mut self.effects);
         }
         for batch in self.effects.batches.drain(..) {
-            self.attempts.start(&self.setup.sink, batch);
+            self.attempts.start(peers.as_ref().unwrap_or(&self.setup.sink), batch);
         }
         state.is_loaded = true;
         self.setup.wake_gate_if_needed(&state.machine);
         self.start_disk_job(state);
         self.update_inbox_limits(state);
         let machine_at = state.machine.wake_at(time).filter(|_| may_send);
-        let holds_at = self.holds.release(|| oldest_unanswered(&self.shared, state), time.now);
+        let holds_at = self.holds.release(|| oldest_unanswered(&self.shared, &self.setup, state), time.now);
         NextAction::Wait([machine_at, holds_at, self.fetch_at, self.tick_at, self.close_at].into_iter().flatten().min())
+    }
+
+    /// Returns the sink of the peers while the queue hands its records over.
+    fn choose_peers(&mut self, state: &mut QueueState, time: Time) -> Option<Arc<dyn Sink>> {
+        let is_late = || self.sends_to_peers || age_ms(state.machine.oldest_created_at()) >= HAND_OVER_AGE_MS;
+        let is_wanted = self.shared.is_handing_over() && !state.is_doomed && is_late();
+        let peers = self.peers.as_ref().filter(|peers| is_wanted && peers.is_usable()).cloned();
+        if std::mem::replace(&mut self.sends_to_peers, peers.is_some()) != peers.is_some() {
+            self.attempts.cancel();
+            self.configure(state, time);
+        }
+        Some(peers?)
     }
 
     fn configure(&mut self, state: &mut QueueState, time: Time) {
@@ -215,12 +247,20 @@ impl Driver {
         self.disk.as_ref().is_some_and(|disk| disk.running.is_some())
     }
 
+    /// True while a closing queue sends records of the Raft log that no other node could send.
+    fn waits_for_log(&self, now: Now) -> bool {
+        let (consumer, close_at) = (self.shared.replicated.consumer.lock(), self.close_at.unwrap_or_default());
+        let is_alone = self.setup.node.as_ref().is_some_and(|node| !node.has_peers());
+        let may_have_records = now.plus(CLOSE_MS - LOG_MS) < close_at || consumer.status().records > 0;
+        let can_send = now < close_at && consumer.failing_since().is_none() && !self.shared.is_paused();
+        self.setup.options.storage == Storage::Replicated && is_alone && may_have_records && can_send
+    }
+
     fn is_ready_to_end(&self, state: &QueueState, now: Now) -> bool {
         let Some(close_at) = self.close_at else { return false };
         let is_empty = state.machine.queued_count() + state.unread == 0 && self.shared.inbox.lock().records.is_empty();
-        // If the records are safe on disk, closing does not wait for a failing receiver, or for the end of a pause.
-        let is_stored =
-            self.disk.is_some() && !state.is_doomed && self.disk_fault.is_none() && self.attempts.is_empty();
+        // If the records will be safe on disk, closing does not wait for a failing receiver, or for the end of a pause.
+        let is_stored = !state.is_doomed && self.disk_fault.is_none() && self.attempts.is_empty();
         state.phase == Phase::Deleted
             || now >= close_at
             || is_empty
@@ -233,8 +273,14 @@ impl Driver {
         let mut inbox = self.shared.inbox.lock();
         state.machine.stats.dropped_full += inbox.dropped;
         state.machine.stats.dropped += take(&mut inbox.dropped);
-        let sync_ms = self.setup.options.sync_timeout.unwrap_or_default().as_millis() as u64;
-        self.holds.add(&mut inbox.holds, time.now.plus(sync_ms));
+        if self.setup.options.storage != Storage::Synced {
+            let sync_ms = self.setup.options.sync_timeout.unwrap_or_default().as_millis() as u64;
+            self.holds.add(&mut inbox.holds, Some(time.now.plus(sync_ms)));
+        } else if !inbox.holds.is_empty() && !self.is_disk_job_running() {
+            // A record enters the inbox before its hold, so the next job syncs the records of all these.
+            self.holds.add(&mut inbox.holds, None);
+            self.disk.iter_mut().for_each(|disk| disk.next.syncs = true);
+        }
         if self.is_disk_job_running() || inbox.records.is_empty() {
             return;
         }
@@ -266,6 +312,10 @@ impl Driver {
         let mut inbox = self.shared.inbox.lock();
         let count = if self.fetch_at.is_some() { self.setup.options.batch_size.max(1) } else { 1 };
         inbox.bytes_max = self.setup.inbox_max(state.machine.bytes());
+        // While the disk fails, the records are in memory.
+        let bytes_max = self.setup.bytes_max().min(if self.disk_fault.is_some() { WINDOW_BYTES } else { u64::MAX });
+        let is_full = state.disk_bytes.unwrap_or(state.machine.bytes()) >= bytes_max;
+        self.shared.is_full.store(is_full || inbox.bytes >= UNWRITTEN_BYTES_MAX / 2, Ordering::Relaxed);
         inbox.wake_at = (!self.is_disk_job_running()).then_some(count);
         if inbox.take_wake_request() {
             self.shared.wake.notify_one();
@@ -322,7 +372,7 @@ impl Driver {
         let has_records = machine.queued_count() + state.unread > 0;
         let sample = QueueSnapshot {
             bytes: state.disk_bytes.unwrap_or(machine.bytes()),
-            bytes_max: if self.disk.is_some() { self.setup.options.bytes_max } else { self.setup.memory_max() },
+            bytes_max: if self.disk.is_some() { self.setup.bytes_max() } else { self.setup.memory_max() },
             queued: machine.queued_count() + state.unread,
             oldest_ms: age_ms(machine.oldest_created_at()),
             batch_time: self.setup.options.batch_time,
@@ -338,7 +388,7 @@ impl Driver {
         };
         self.alarms.update(&sample, now);
         if let Some(disk) = &mut self.disk {
-            disk.next.syncs = !disk.is_synced
+            disk.next.syncs |= !disk.is_synced
                 || disk.running.is_some()
                 || self.disk_fault.is_some()
                 || !disk.next.finished.is_empty();
@@ -346,10 +396,9 @@ impl Driver {
         self.tick_at = (has_records || self.alarms.is_any_active()).then(|| now.plus(TICK_MS));
     }
 
-    /// Moves all records to the configured storage. If that storage cannot be opened, the records stay where they are.
-    async fn change_storage(&mut self) {
-        let opening = self.setup.directory.clone().map(|path| DiskBuffer::open(path, self.setup.options.bytes_max));
-        let opened = OptionFuture::from(opening).await.transpose();
+    /// Moves all records to a directory, or to memory. If the directory cannot be opened, the records stay where they are.
+    async fn change_storage(&mut self, directory: Option<PathBuf>) {
+        let opened = OptionFuture::from(directory.map(DiskBuffer::open)).await.transpose();
         self.disk_fault = opened.as_ref().err().cloned();
         let Ok(buffer) = opened else {
             return self.with_state(|driver, state, time| {
@@ -403,8 +452,15 @@ impl Driver {
             self.apply_disk_report(await_job(job).await);
         }
         let last = self.shared.inbox.lock().close();
-        self.with_state(|driver, state, time| driver.buffer_records(last, state, time));
+        let has_records_to_keep = self.with_state(|driver, state, time| {
+            driver.buffer_records(last, state, time);
+            state.phase != Phase::Deleted && state.machine.queued_count() > 0
+        });
+        if has_records_to_keep && self.disk.is_none() && self.setup.options.storage != Storage::Transient {
+            self.change_storage(Some(self.shared.own_directory.clone())).await;
+        }
         self.sync().await;
+        self.shared.inbox.lock().holds.clear();
         let (records, is_deleted) = self.with_state(|driver, state, _| {
             let (records, is_deleted) =
                 (state.machine.queued_count() + take(&mut state.unread), state.phase == Phase::Deleted);
@@ -440,9 +496,11 @@ impl Driver {
     }
 }
 
-/// The creation time of the oldest record that a `sync` action waits for. `None` while the receiver is failing.
-fn oldest_unanswered(shared: &SharedQueue, state: &QueueState) -> Option<Epoch> {
-    let unread =
-        || (state.unread > 0).then_some(Epoch(0)).or(shared.inbox.lock().records.front().map(|record| record.created));
-    state.machine.oldest_created_at().or_else(unread).filter(|_| state.machine.failing_since().is_none())
+/// The creation time of the oldest record that an acknowledgement waits for. A `sync` action waits for no failing receiver.
+fn oldest_unanswered(shared: &SharedQueue, setup: &QueueSetup, state: &QueueState) -> Option<Epoch> {
+    if setup.options.storage == Storage::Synced {
+        return shared.oldest_own_record(state);
+    }
+    let oldest = state.machine.oldest_created_at().or_else(|| shared.oldest_own_record(state));
+    oldest.filter(|_| state.machine.failing_since().is_none())
 }

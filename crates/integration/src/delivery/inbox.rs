@@ -1,11 +1,11 @@
 //! The inbox through which any thread passes records to the driver task. A push takes no lock but that of the inbox.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use mqtt::Epoch;
-use node::AckHold;
 use pipeline::Record;
+
+use super::holds::Hold;
 
 /// The driver is always woken when the inbox holds this many bytes.
 const WAKE_BYTES: u64 = 256 << 10;
@@ -13,8 +13,8 @@ const WAKE_BYTES: u64 = 256 << 10;
 #[derive(Default)]
 pub(super) struct Inbox {
     pub records: VecDeque<Record>,
-    /// Delayed acknowledgements of `sync` actions, each with the creation time of its record.
-    pub holds: Vec<(Epoch, Arc<AckHold>)>,
+    /// Delayed acknowledgements, each with the creation time of its record.
+    pub holds: Vec<(Epoch, Hold)>,
     pub bytes: u64,
     pub bytes_max: u64,
     /// The number of records in the inbox at which the driver is woken.
@@ -53,7 +53,6 @@ impl Inbox {
     /// Closes the inbox and returns its remaining records. Records that arrive later are dropped.
     pub fn close(&mut self) -> Vec<Record> {
         self.is_closed = true;
-        self.holds.clear();
         self.take()
     }
 }

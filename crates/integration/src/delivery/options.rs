@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use node::Node;
 use pipeline::{Capacity, ConsumerOptions, DeadLetterLimit, KeyOrdering, Pipeline, Record, SinkLimits, order_key};
 
 use super::alarms::AlarmSubject;
@@ -20,7 +21,8 @@ const FETCH_MS_MAX: u64 = 10;
 pub(super) const UNWRITTEN_BYTES_MAX: u64 = 32 << 20;
 /// The inbox accepts this many bytes even if the buffer is full. Otherwise new records would be dropped before old records.
 const INBOX_BYTES_MIN: u64 = 1 << 20;
-const DEFAULT_BYTES_MAX: u64 = 256 << 20;
+/// The default size of a buffer in memory.
+pub const MEMORY_BYTES_DEFAULT: u64 = 256 << 20;
 
 /// A callback for each rejected, expired or dropped record, with the cause. It runs on any thread, and may push to queues.
 pub type OnFailure = Arc<dyn Fn(&Record, &str) + Send + Sync>;
@@ -35,10 +37,12 @@ pub struct QueueOptions {
     /// Maximum time for which a `sync` action delays the acknowledgement to the publisher.
     pub sync_timeout: Option<Duration>,
     pub storage: Storage,
-    /// Size limit of the buffer in memory or on disk, in bytes. Beyond the limit, the oldest records are dropped.
-    pub bytes_max: u64,
-    /// The dead letter limit in the Raft log. With `None`, order keys that add dead letters beyond `bytes_max` are refused.
-    pub letter_limit: Option<DeadLetterLimit>,
+    /// Size limit of the buffer in bytes. With `None` it follows the disks, or is [`MEMORY_BYTES_DEFAULT`].
+    pub bytes_max: Option<u64>,
+    /// Size limit of the dead letters in the Raft log. With `None` it is that of the buffer.
+    pub letter_bytes_max: Option<u64>,
+    /// At that limit the oldest dead letters are deleted. Otherwise the order keys that add further ones are refused.
+    pub keeps_newest_letters: bool,
     /// A waiting record is dropped at this age.
     pub ttl: Option<Duration>,
     /// The callback for failed records. Without a callback, rejected records become dead letters.
@@ -52,15 +56,27 @@ pub struct QueueOptions {
     pub subject: Option<AlarmSubject>,
 }
 
-/// The storage for the records that wait in a queue.
+/// The storage for the records that wait in a queue. A full buffer drops its oldest records, unless it is durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Storage {
+    /// Memory, for records that mean nothing after a restart or on another node.
+    Transient,
+    /// Memory. The records move to [`Storage::Disk`] when the queue closes, and back when it opens.
     Memory,
     /// A directory below `data/buffers` that is named after the queue.
     Disk,
     Directory(PathBuf),
-    /// The Raft log. When the buffer is full, publishers are refused.
+    /// Like `Disk`, but a publisher waits for the sync of its record.
+    Synced,
+    /// The Raft log. On a node whose sessions are not replicated it stands for `Synced`.
     Replicated,
+}
+
+impl Storage {
+    /// True for the buffers of `at_least_once`, which refuse publishers when they are full.
+    pub fn is_durable(&self) -> bool {
+        matches!(self, Storage::Synced | Storage::Replicated)
+    }
 }
 
 impl Default for QueueOptions {
@@ -71,8 +87,9 @@ impl Default for QueueOptions {
             lanes_max: usize::MAX,
             sync_timeout: None,
             storage: Storage::Memory,
-            bytes_max: DEFAULT_BYTES_MAX,
-            letter_limit: None,
+            bytes_max: None,
+            letter_bytes_max: None,
+            keeps_newest_letters: false,
             ttl: None,
             on_failure: None,
             level: 0,
@@ -82,27 +99,53 @@ impl Default for QueueOptions {
     }
 }
 
-impl QueueOptions {
-    pub fn dead_letter_limit(&self) -> DeadLetterLimit {
-        self.letter_limit.unwrap_or(DeadLetterLimit::RefuseKeys(self.bytes_max))
-    }
-}
-
 /// The configuration of a queue that its owner can replace: options, sink and directory.
 pub(super) struct QueueSetup {
     pub options: QueueOptions,
     pub sink: Arc<dyn Sink>,
     pub directory: Option<PathBuf>,
+    /// `None` in tests.
+    pub node: Option<Arc<Node>>,
 }
 
 impl QueueSetup {
-    pub fn new(options: QueueOptions, sink: Arc<dyn Sink>, own_directory: &Path) -> QueueSetup {
+    pub fn new(mut options: QueueOptions, sink: Arc<dyn Sink>, own_directory: &Path, node: Option<Arc<Node>>) -> Self {
+        let replicates = node.as_ref().is_some_and(|node| node::replica::is_replication_enabled(&node.settings()));
+        if options.storage == Storage::Replicated && !replicates {
+            options.storage = Storage::Synced;
+        }
         let directory = match &options.storage {
-            Storage::Memory | Storage::Replicated => None,
-            Storage::Disk => Some(own_directory.to_owned()),
+            Storage::Transient | Storage::Memory => None,
+            Storage::Disk | Storage::Synced => Some(own_directory.to_owned()),
             Storage::Directory(path) => Some(path.clone()),
+            // The records of an earlier storage stay on disk until they are sent.
+            Storage::Replicated => own_directory.exists().then(|| own_directory.to_owned()),
         };
-        QueueSetup { options, sink, directory }
+        QueueSetup { options, sink, directory, node }
+    }
+
+    /// The present size limit of the buffer.
+    pub fn bytes_max(&self) -> u64 {
+        let node = self.node.as_ref().filter(|_| !matches!(self.options.storage, Storage::Transient | Storage::Memory));
+        self.options.bytes_max.unwrap_or_else(|| node.map_or(MEMORY_BYTES_DEFAULT, |node| node.queue_room()))
+    }
+
+    /// The size beyond which a disk buffer that has `used` bytes drops records. A default that shrinks drops none.
+    pub fn eviction_threshold(&self, used: impl FnOnce() -> u64) -> u64 {
+        match self.options.bytes_max {
+            _ if self.options.storage.is_durable() => u64::MAX,
+            Some(bytes) => bytes,
+            None => self.bytes_max().max(used()),
+        }
+    }
+
+    pub fn dead_letter_limit(&self) -> DeadLetterLimit {
+        let bytes = self.options.letter_bytes_max.unwrap_or_else(|| self.bytes_max());
+        if self.options.keeps_newest_letters {
+            DeadLetterLimit::KeepNewest(bytes)
+        } else {
+            DeadLetterLimit::RefuseKeys(bytes)
+        }
     }
 
     pub fn limits(&self) -> SinkLimits {
@@ -138,22 +181,26 @@ impl QueueSetup {
             window_bytes: WINDOW_BYTES,
             read_bytes_min: READ_BYTES_MIN,
             fetch_ms: self.fetch_interval_ms(),
-            bytes_max: self.options.bytes_max,
-            letter_limit: self.options.dead_letter_limit(),
+            bytes_max: self.bytes_max(),
+            letter_limit: self.dead_letter_limit(),
             is_replicated: self.options.storage == Storage::Replicated,
         }
     }
 
-    /// The memory limit. It is capped for a disk buffer, which falls back to memory while its directory cannot be opened.
+    /// The memory limit. It is capped for the other kinds of storage, which use memory for leftovers and while the disk fails.
     pub fn memory_max(&self) -> u64 {
-        self.options.bytes_max.min(if self.directory.is_some() { DEFAULT_BYTES_MAX } else { u64::MAX })
+        match self.options.storage {
+            Storage::Transient | Storage::Memory => self.bytes_max(),
+            Storage::Synced | Storage::Replicated => MEMORY_BYTES_DEFAULT,
+            Storage::Disk | Storage::Directory(_) => self.bytes_max().min(MEMORY_BYTES_DEFAULT),
+        }
     }
 
     /// The size limit of the inbox, given the number of bytes that the pipeline holds.
     pub fn inbox_max(&self, machine_bytes: u64) -> u64 {
         match self.directory {
             Some(_) => UNWRITTEN_BYTES_MAX,
-            None => self.options.bytes_max.saturating_sub(machine_bytes).max(INBOX_BYTES_MIN),
+            None => self.memory_max().saturating_sub(machine_bytes).max(INBOX_BYTES_MIN),
         }
     }
 

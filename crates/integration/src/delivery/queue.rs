@@ -1,23 +1,26 @@
 //! The handle of a queue, and the state that it shares with the driver.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use broker::DropReason;
-use broker::replica::{Buffer, DeadLetterQuery, Records};
-use mqtt::Epoch;
+use broker::replica::{Buffer, DeadLetterQuery, RecordTrigger, Records};
+use mqtt::{Epoch, QoS};
 use node::{AckHold, BackpressureLookup, SinkBuffersHandle};
 use parking_lot::Mutex;
-use pipeline::{BUFFER_FULL, DeadLetter, Pipeline, Record, StampReader, Stats, format};
+use pipeline::{BUFFER_FULL, DeadLetter, Outcome, Pipeline, Record, StampReader, Stats, format};
 use platform::Clock;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, oneshot, watch};
 
 use super::gate::{OrderingGate, stamp_of};
+use super::hand_over;
+use super::holds::Hold;
 use super::inbox::Inbox;
 use super::metrics::{QueueMetrics, age_ms};
-use super::options::{QueueOptions, QueueSetup, Storage};
+use super::options::{QueueOptions, QueueSetup, Storage, UNWRITTEN_BYTES_MAX};
+use super::relay::{Reassembly, RelayAnswer, RelayPart};
 use super::replicated::ReplicatedState;
 
 pub(super) const CLOSED: &str = "the buffer was closed";
@@ -33,6 +36,7 @@ struct QueueOwner {
     shared: Arc<SharedQueue>,
     generation: u64,
     is_replicated: bool,
+    is_synced: bool,
     gate: Option<Arc<OrderingGate>>,
 }
 
@@ -53,6 +57,7 @@ impl Queue {
                     shared: shared.clone(),
                     generation: state.generation,
                     is_replicated,
+                    is_synced: setup.options.storage == Storage::Synced,
                     gate,
                 }))
             })
@@ -75,19 +80,29 @@ impl Queue {
         self.0.is_replicated.then_some(&self.0.shared.replicated.buffer)
     }
 
+    /// See [`Storage::is_durable`].
+    pub fn is_durable(&self) -> bool {
+        self.0.is_replicated || self.0.is_synced
+    }
+
+    /// True if the acknowledgement of a message must wait by [`Queue::delay_ack`] until its record is on disk.
+    pub fn syncs_before_ack(&self) -> bool {
+        self.0.is_synced
+    }
+
     pub fn gate(&self) -> Option<&OrderingGate> {
         self.0.gate.as_deref()
     }
 
     /// Adds a record to `out`, the batch for the Raft log. If the queue is not replicated, returns the record for a normal
-    /// push.
+    /// push, unless a full durable buffer takes no such record.
     #[must_use]
     pub fn try_add_to_raft_batch(&self, record: Record, out: &mut Records) -> Option<Record> {
         let Record { key, created, data, fallback } = &record;
         (!self.try_add_parts_to_raft_batch(*key, *created, [data, fallback], out)).then_some(record)
     }
 
-    /// Like [`Queue::try_add_to_raft_batch`], but takes the parts of a record. Returns false if the queue is not replicated.
+    /// Like [`Queue::try_add_to_raft_batch`], but takes the parts of a record. Returns false if it needs a normal push.
     pub fn try_add_parts_to_raft_batch(
         &self,
         key: u64,
@@ -95,12 +110,27 @@ impl Queue {
         [data, fallback]: [&[u8]; 2],
         out: &mut Records,
     ) -> bool {
-        let Some(buffer) = self.replicated_buffer() else { return false };
+        let Some(buffer) = self.replicated_buffer() else { return self.0.is_synced && !self.admit_to_disk(out) };
         out.push(buffer, key, created, &[&format::encode_header(key, data, fallback), data, fallback]);
         if self.0.shared.replicated.refused.contains(key) {
             out.refuse_last();
         }
         true
+    }
+
+    /// A publisher that gets an acknowledgement has already waited for room. Other records are dropped, as in the Raft log.
+    fn admit_to_disk(&self, out: &mut Records) -> bool {
+        let is_acknowledged = matches!(out.trigger, RecordTrigger::Published(qos) if qos > QoS::AtMostOnce);
+        out.wants_hold |= is_acknowledged;
+        let is_admitted = is_acknowledged || !self.is_disk_full();
+        if !is_admitted {
+            self.0.shared.inbox.lock().dropped += 1;
+        }
+        is_admitted
+    }
+
+    fn is_disk_full(&self) -> bool {
+        self.0.is_synced && self.0.shared.is_full.load(Ordering::Relaxed)
     }
 
     /// True while a message trace wants to know what becomes of records.
@@ -110,12 +140,17 @@ impl Queue {
 
     /// Returns false if the queue currently applies no back-pressure to any order key.
     pub fn may_apply_backpressure(&self, of: BackpressureLookup<'_>) -> bool {
-        self.replicated_buffer()
-            .is_some_and(|buffer| of(buffer, None).is_some() || self.0.shared.replicated.refused.has_any())
+        self.is_disk_full()
+            || self
+                .replicated_buffer()
+                .is_some_and(|buffer| of(buffer, None).is_some() || self.0.shared.replicated.refused.has_any())
     }
 
     /// The reason for back-pressure on a message whose record would have this order key. `None` if it need not wait.
     pub fn backpressure(&self, key: u64, of: BackpressureLookup<'_>) -> Option<DropReason> {
+        if self.is_disk_full() {
+            return Some(DropReason::BufferFull);
+        }
         of(self.replicated_buffer()?, Some(key)).or(self
             .0
             .shared
@@ -137,13 +172,24 @@ impl Queue {
         }
     }
 
-    /// Delays an acknowledgement until the sink has answered all records up to `created`. See
-    /// [`QueueOptions::sync_timeout`].
+    /// Delays an acknowledgement for the records up to `created`. See [`QueueOptions::sync_timeout`] and [`Storage::Synced`].
     pub fn delay_ack(&self, created: Epoch, hold: Arc<AckHold>) {
-        let mut inbox = self.0.shared.inbox.lock();
-        if !inbox.is_closed {
-            inbox.holds.push((created, hold));
-            self.0.shared.wake.notify_one();
+        self.0.shared.delay_ack(created, hold);
+    }
+
+    /// Moves `records` into the queue, and delays an acknowledgement if they have to be synced first.
+    pub fn push_all_before_ack(&self, records: &mut Vec<Record>, hold: &Arc<AckHold>) {
+        if let Some(created) = records.last().map(|last| last.created).filter(|_| self.0.is_synced) {
+            self.push_all(records);
+            self.delay_ack(created, hold.clone());
+        }
+    }
+
+    /// Makes a source wait until its records up to `created` are synced, and until there is room for more.
+    pub async fn wait_for_disk(&self, created: Epoch) {
+        self.0.shared.wait_as_for_ack(created).await;
+        while self.is_disk_full() && self.0.shared.is_open() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
 
@@ -276,6 +322,11 @@ pub(super) struct SharedQueue {
     pub wake: Notify,
     pub has_ended: watch::Sender<bool>,
     is_paused: Arc<AtomicBool>,
+    /// True while the storage of this node has no room. Only [`Storage::Synced`] holds publishers back for that.
+    pub is_full: AtomicBool,
+    /// Has a further strong reference for each [`super::HandOver`].
+    hand_overs: Weak<()>,
+    taken_over: Mutex<Reassembly>,
     pub trace: Arc<super::RecordTrace>,
     not_utf8: AtomicU64,
 }
@@ -315,6 +366,7 @@ impl SharedQueue {
         setup: Arc<QueueSetup>,
         log: Option<SinkBuffersHandle>,
         is_paused: Arc<AtomicBool>,
+        hand_overs: Weak<()>,
         trace: Arc<super::RecordTrace>,
     ) -> SharedQueue {
         let seed = u64::from_ne_bytes(platform::random::bytes());
@@ -341,6 +393,9 @@ impl SharedQueue {
             wake: Notify::new(),
             has_ended: watch::Sender::new(false),
             is_paused,
+            is_full: AtomicBool::new(false),
+            hand_overs,
+            taken_over: Mutex::default(),
             trace,
             not_utf8: AtomicU64::new(0),
         }
@@ -350,11 +405,56 @@ impl SharedQueue {
         let mut inbox = self.inbox.lock();
         let (dropped, wakes) = (inbox.add(records), inbox.take_wake_request());
         let cause = if inbox.is_closed { CLOSED } else { BUFFER_FULL };
+        if inbox.bytes >= UNWRITTEN_BYTES_MAX / 2 {
+            self.is_full.store(true, Ordering::Relaxed);
+        }
         drop(inbox);
         if wakes {
             self.wake.notify_one();
         }
         dropped.iter().for_each(|record| self.setup().report_failure(record, cause));
+    }
+
+    fn delay_ack(&self, created: Epoch, hold: Hold) {
+        let mut inbox = self.inbox.lock();
+        if !inbox.is_closed {
+            inbox.holds.push((created, hold));
+            self.wake.notify_one();
+        }
+    }
+
+    async fn wait_as_for_ack(&self, created: Epoch) {
+        let (hold, released) = oneshot::channel::<()>();
+        self.delay_ack(created, Arc::new(hold));
+        let _ = released.await;
+    }
+
+    /// Takes a part of a batch that a peer hands over. The answer to the last part waits as an acknowledgement does.
+    pub async fn take_over(&self, part: RelayPart) -> RelayAnswer {
+        let wrapped = self.taken_over.lock().add(part)?;
+        let records: Vec<_> =
+            wrapped.iter().map(hand_over::unwrap).collect::<Option<_>>().ok_or("a record is invalid")?;
+        if self.is_full.load(Ordering::Relaxed) || self.is_handing_over() {
+            return Err(format!("its buffer {} is full, or is handed over too", self.name));
+        }
+        let newest = records.iter().map(|record| record.created).max().unwrap_or_default();
+        self.push(records.into_iter());
+        self.wait_as_for_ack(newest).await;
+        if self.is_open() {
+            Ok(wrapped.iter().map(|_| Outcome::Delivered.into()).collect())
+        } else {
+            Err(CLOSED.into())
+        }
+    }
+
+    pub fn is_handing_over(&self) -> bool {
+        self.hand_overs.strong_count() > 1 && self.setup().options.storage != Storage::Transient
+    }
+
+    /// The creation time of the oldest record outside the Raft log. Records that were not read from disk count as very old.
+    pub fn oldest_own_record(&self, state: &QueueState) -> Option<Epoch> {
+        let in_inbox = || self.inbox.lock().records.front().map(|record| record.created);
+        (state.unread > 0).then_some(Epoch(0)).or(state.machine.oldest_created_at()).or_else(in_inbox)
     }
 
     /// Changes the state, and wakes the driver and the consumer.
@@ -394,8 +494,8 @@ impl SharedQueue {
     pub fn metrics(&self) -> QueueMetrics {
         let state = self.state.lock();
         let setup = self.setup();
-        let (max_bytes, is_replicated) = (setup.options.bytes_max, setup.options.storage == Storage::Replicated);
-        let max_dead_letter_bytes = if is_replicated { setup.options.dead_letter_limit().bytes() } else { 0 };
+        let (max_bytes, is_replicated) = (setup.bytes_max(), setup.options.storage == Storage::Replicated);
+        let max_dead_letter_bytes = if is_replicated { setup.dead_letter_limit().bytes() } else { 0 };
         drop(setup);
         let (machine, inbox) = (&state.machine, self.inbox.lock());
         let dead_letters = machine.dead_letters().len() as u64;

@@ -125,7 +125,7 @@ fn a_full_buffer_gives_its_oldest_records_to_the_fallback_and_raises_alarms() {
         let (rig, failed) = (Rig::new(), Arc::new(Mutex::new(Vec::new())));
         let seen = failed.clone();
         let on_failure: OnFailure = Arc::new(move |record, _| seen.lock().push(number(record)));
-        let options = QueueOptions { bytes_max: 200_000, on_failure: Some(on_failure), ..stored(storage) };
+        let options = QueueOptions { bytes_max: Some(200_000), on_failure: Some(on_failure), ..stored(storage) };
         let queue = rig.open(&options, away());
         push(&queue, 0..1_000);
         rig.until_alarm("buffer_high/q", true);

@@ -24,7 +24,7 @@ use crate::record_id::RecordId;
 
 pub(super) struct RunningAction {
     pub id: String,
-    /// False if the action or its resource is disabled.
+    /// False if the action is disabled. The records for a disabled resource wait.
     pub is_enabled: bool,
     /// The compiled action, or the error if this node cannot compile it. In that case every run fails with this error.
     pub effect: Result<CompiledAction, String>,
@@ -89,10 +89,14 @@ impl RunningAction {
         }
         self.execute(run, output).map(|count| self.counters.count(count)).inspect_err(|error| {
             // The result could not be rendered. It is queued anyway, and becomes a dead letter or waits for a fixed action.
+<<<<<<< HEAD
             let keeps = |queue: &&Arc<Queue>| match &self.effect {
                 Ok(CompiledAction::Republish(republish)) => republish.cannot_render(&self.id, run),
                 _ => queue.replicated_buffer().is_some() || (self.fallbacks.is_empty() && self.effect.is_ok()),
             };
+=======
+            let keeps = |queue: &&Arc<Queue>| queue.is_durable() || (self.fallbacks.is_empty() && self.effect.is_ok());
+>>>>>>> 631bf631 (Deliver at least once by default in rules, web hooks and bridges)
             if let Some(queue) = self.queue.as_ref().filter(keeps) {
                 self.counters.count(RunOutcome::Queued);
                 return output

@@ -78,8 +78,8 @@ fn check_actions(actions: &mut [Action], resources: &[Resource], environment: &E
         let kind = catalog::action_type(&action.name)?;
         let named = |why| format!("{}: {why}", kind.name);
         action.params.check(catalog::all_action_fields(kind)).map_err(named)?;
-        if action.params.is_at_least_once() {
-            check_at_least_once(action, environment).map_err(|why| named(format!("delivery at_least_once {why}")))?;
+        if action.params.is_at_least_once() && action.resource().is_none() {
+            return Err(named("delivery at_least_once is for actions with a resource".into()));
         }
         let resource = resources.iter().find(|resource| Some(&*resource.id) == action.resource());
         if action.shared_id().is_some() && resource.is_none() && !action.is_reference() {
@@ -94,6 +94,7 @@ fn check_actions(actions: &mut [Action], resources: &[Resource], environment: &E
     Ok(())
 }
 
+<<<<<<< HEAD
 fn check_at_least_once(action: &Action, environment: &Environment) -> Result<(), &'static str> {
     if action.resource().is_none() {
         Err("is for actions with a resource")
@@ -105,6 +106,9 @@ fn check_at_least_once(action: &Action, environment: &Environment) -> Result<(),
 }
 
 /// Checks a resource. It opens no connection.
+=======
+/// Checks a resource, and adds its defaults. It opens no connection.
+>>>>>>> 631bf631 (Deliver at least once by default in rules, web hooks and bridges)
 pub fn check_resource(resource: &mut Resource, environment: &Environment) -> Result<(), String> {
     resource.config.check(catalog::resource_type(&resource.type_name)?.fields)?;
     for action in resource.implicit_rule().iter().flat_map(Rule::all_actions) {

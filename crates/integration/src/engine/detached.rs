@@ -116,7 +116,7 @@ impl SourceRules for DetachedRunner {
                         Err(_) => false,
                     };
                 if is_safe {
-                    output.flush();
+                    output.flush_to_disks().await;
                     return Ok(std::iter::from_fn(|| output.next_message()).collect());
                 }
                 tokio::time::sleep(REFUSAL_PAUSE).await;

@@ -38,7 +38,7 @@ pub(super) struct ActionOutput {
     pub dating: Option<StampTiming>,
     /// The records for the Raft log.
     pub replicated: Records,
-    /// The queues of `sync` actions that the current PUBACK must wait for, each with the creation time of its record.
+    /// The queues that the current PUBACK must wait for, each with the creation time of its record.
     awaited: Vec<(Arc<Queue>, Epoch)>,
     /// The fingerprints of the records of the current event, while a message trace runs.
     pub traced: Vec<u64>,
@@ -93,6 +93,9 @@ impl ActionOutput {
             return gate.stamp_and_push(record, dating, push);
         }
         let Some(record) = queue.try_add_to_raft_batch(record, &mut self.replicated) else { return };
+        if queue.syncs_before_ack() {
+            self.request_delayed_ack(queue, record.created);
+        }
         self.record_bytes += record.data.len() + record.fallback.len() + ENTRY_BYTES;
         match self.records.iter_mut().find(|(other, _)| Arc::ptr_eq(other, queue)) {
             Some((_, records)) => records.push(record),
@@ -103,7 +106,7 @@ impl ActionOutput {
         }
     }
 
-    /// Requests that the acknowledgement of the current message waits until the sink answers the last record of a queue.
+    /// Requests that the acknowledgement of the current message waits for the last record of a queue.
     pub fn request_delayed_ack(&mut self, queue: &Arc<Queue>, created: Epoch) {
         if matches!(self.replicated.trigger, RecordTrigger::Published(qos) if qos > QoS::AtMostOnce) {
             self.awaited.retain(|(other, _)| !Arc::ptr_eq(other, queue));
@@ -115,6 +118,14 @@ impl ActionOutput {
     pub fn delay_ack_in_queues(&mut self, hold: &Arc<AckHold>) {
         self.flush();
         self.awaited.drain(..).for_each(|(queue, created)| queue.delay_ack(created, hold.clone()));
+    }
+
+    /// Hands the records to their queues, and waits for those that sync before an acknowledgement.
+    pub async fn flush_to_disks(&mut self) {
+        self.flush();
+        for (queue, created) in self.awaited.iter().filter(|(queue, _)| queue.syncs_before_ack()) {
+            queue.wait_for_disk(*created).await;
+        }
     }
 
     /// Flushes the records at the end of a shard's loop iteration. Discards the remaining requests for a delayed

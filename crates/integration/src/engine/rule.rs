@@ -20,7 +20,7 @@ use super::status::{ActionMetrics, RuleMetrics, RuleStatus};
 use super::unpublished::RepublishSink;
 use crate::component::ResultOrigin;
 use crate::definition::{Action, Rule};
-use crate::delivery::{DeadLetterLimit, Delivery, OnFailure, Queue, QueueOptions, Storage};
+use crate::delivery::{Delivery, OnFailure, Queue, QueueOptions, Storage};
 use crate::environment::Environment;
 use crate::form::Params;
 
@@ -168,13 +168,20 @@ impl RuleBuilder<'_> {
 
     /// Opens the queue for SQL failures. It is opened for `best_effort` too, so dead letters survive a change of mode.
     fn open_failed_sql_queue(&self, rule: &RunningRule) -> Option<Arc<Queue>> {
+<<<<<<< HEAD
         let sends = |action: &&RunningAction| !matches!(action.effect, Ok(CompiledAction::Republish(_)));
         let queues = || rule.all_actions().filter(sends).filter_map(|action| action.queue.as_ref());
         let bytes_max = queues().map(|queue| queue.options().dead_letter_limit().bytes()).max()?;
+=======
+        let queues = || rule.all_actions().filter_map(|action| action.queue.as_ref());
+        let limits = queues().map(|queue| queue.options()).map(|it| it.letter_bytes_max.or(it.bytes_max));
+        let letter_bytes_max = limits.max_by_key(|bytes| bytes.unwrap_or(u64::MAX))?;
+>>>>>>> 631bf631 (Deliver at least once by default in rules, web hooks and bridges)
         let is_promised = queues().any(|queue| queue.replicated_buffer().is_some());
         let options = QueueOptions {
             storage: if is_promised { Storage::Replicated } else { Storage::Memory },
-            letter_limit: Some(DeadLetterLimit::KeepNewest(bytes_max)),
+            letter_bytes_max,
+            keeps_newest_letters: true,
             subject: Some(naming::sql_failure_alarm_subject(&rule.definition)),
             ..QueueOptions::default()
         };
@@ -246,10 +253,9 @@ impl RuleBuilder<'_> {
             queue = self.delivery.open(&name, options, Arc::new(UnavailableSink(why.clone()))).ok().map(Arc::new);
         }
         let counters = earlier.map(|action| action.counters.clone());
-        let is_enabled = action.is_enabled() && !resource.is_some_and(|resource| resource.definition.disabled);
         RunningAction {
             id: action.id.clone(),
-            is_enabled,
+            is_enabled: action.is_enabled(),
             effect,
             queue,
             fallbacks,
@@ -273,10 +279,14 @@ impl RuleBuilder<'_> {
 /// Builds the queue options from the fields of [`crate::catalog::BUFFER`] and their equivalents in EMQ X 4.4.
 fn queue_options(params: &Params, resource: &Params, on_failure: Option<OnFailure>) -> QueueOptions {
     let is_on_disk = match params.text("buffer_mode") {
-        "" => resource.flag("disk_cache") || params.text("cache_mode").ends_with("Disk"),
+        "" => {
+            params.text("delivery").is_empty()
+                || resource.flag("disk_cache")
+                || params.text("cache_mode").ends_with("Disk")
+        }
         mode => mode == "disk",
     };
-    let limit = if params.0.contains_key("max_buffer_bytes") { "max_buffer_bytes" } else { "max_total_bytes" };
+    let limit = ["max_buffer_bytes", "max_total_bytes"].into_iter().find(|name| params.0.contains_key(*name));
     let ttl = params.0.contains_key("request_ttl").then(|| params.duration("request_ttl"));
     QueueOptions {
         batch_size: if params.flag("enable_batch") { params.number("batch_size") as usize } else { 1 },
@@ -289,10 +299,8 @@ fn queue_options(params: &Params, resource: &Params, on_failure: Option<OnFailur
         } else {
             Storage::Memory
         },
-        bytes_max: params.bytes(limit),
-        letter_limit: Some(params.bytes("max_dead_letter_bytes"))
-            .filter(|bytes| *bytes > 0)
-            .map(DeadLetterLimit::RefuseKeys),
+        bytes_max: limit.map(|name| params.bytes(name)),
+        letter_bytes_max: Some(params.bytes("max_dead_letter_bytes")).filter(|bytes| *bytes > 0),
         ttl: ttl
             .or((on_failure.is_some() && !params.is_at_least_once()).then_some(FALLBACK_TTL))
             .filter(|ttl| !ttl.is_zero()),

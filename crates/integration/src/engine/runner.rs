@@ -67,7 +67,8 @@ impl Observer for RuleRunner {
     }
 
     fn has_buffers(&self) -> bool {
-        self.set.rules.iter().any(|rule| rule.durable_failed_sql_queue().is_some())
+        let mut actions = self.set.rules.iter().flat_map(|rule| rule.all_actions());
+        actions.any(|action| action.queue.as_ref().is_some_and(|queue| queue.is_durable()))
     }
 
     /// Checks for back-pressure on the event and on the messages that `republish` would make from it, up to a limit.

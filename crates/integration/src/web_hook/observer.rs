@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use broker::replica::Records;
 use broker::{DropReason, Event, EventKind, Selector, SelectorScope};
 use mqtt::Epoch;
-use node::{BackpressureLookup, Observer};
+use node::{AckHold, BackpressureLookup, Observer};
 
 use super::body::{BodyBuilder, WITHHELD};
 use super::hooks::HOOKS;
@@ -91,14 +91,14 @@ impl Observer for WebHookObserver {
             self.batch_bytes += self.json.len();
             self.json.clear();
         });
-        if self.batch_bytes > BATCH_BYTES_MAX {
+        if self.batch_bytes > BATCH_BYTES_MAX && !self.replicated.wants_hold {
             self.json.shrink_to(BATCH_BYTES_MAX);
             self.end_turn();
         }
     }
 
     fn has_buffers(&self) -> bool {
-        self.queue.replicated_buffer().is_some()
+        self.queue.is_durable()
     }
 
     fn backpressure(&self, event: &Event<'_>, _: Epoch, of: BackpressureLookup<'_>) -> Option<DropReason> {
@@ -109,6 +109,10 @@ impl Observer for WebHookObserver {
 
     fn pending_records(&mut self) -> Option<&mut Records> {
         Some(&mut self.replicated)
+    }
+
+    fn on_ack_hold(&mut self, hold: &Arc<AckHold>) {
+        self.queue.push_all_before_ack(&mut self.batch, hold);
     }
 
     fn end_turn(&mut self) {

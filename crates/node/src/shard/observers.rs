@@ -67,7 +67,7 @@ pub trait Observer: Any + Send {
         None
     }
 
-    /// True if the observer produces records for sink buffers in the Raft log (ADR 0043). Read whenever the selector is
+    /// True if the observer produces records for buffers that hold publishers back (ADR 0043). Read whenever the selector is
     /// read.
     fn has_buffers(&self) -> bool {
         false
@@ -190,7 +190,7 @@ impl Observers {
     pub(super) fn deliver_message(&mut self, id: u64, message: &MessageRef<'_>, now: Epoch) {
         if let Some((_, observer)) = self.list.iter_mut().find(|(other, _)| *other == id) {
             observer.on_message(message, now);
-            self.has_events = true;
+            (self.has_events, self.may_follow_up) = (true, true);
         }
     }
 

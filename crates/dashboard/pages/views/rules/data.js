@@ -48,8 +48,15 @@ export const actionTotal = (rule, name) => withFallbacks(rule.actions).reduce((s
 /** The number of dead letters of a rule and its actions. @param {Rule} rule */
 export const deadLetters = (rule) => total(rule, "dead_letters") + actionTotal(rule, "dead_letters");
 
+/** True if an action promises delivery, by its parameter or by default. @param {Action} action */
+export function promisesDelivery({ params }) {
+  if (params.delivery) return params.delivery === "at_least_once";
+  const isExcluded = params.buffer_mode || params.insert_mode === "sync" || params.type === "sync" || params.required_acks === "none";
+  return Boolean(params.$resource) && !isExcluded;
+}
+
 /** True if an action of the rule promises delivery. @param {Rule} rule */
-export const isAtLeastOnce = (rule) => withFallbacks(rule.actions).some((one) => one.params.delivery === "at_least_once");
+export const isAtLeastOnce = (rule) => withFallbacks(rule.actions).some(promisesDelivery);
 
 /** The id of an action, unless the node has generated it. @param {Action} action */
 export const givenName = ({ id = "", name }) => (id.startsWith(`${name}_`) ? "" : id);

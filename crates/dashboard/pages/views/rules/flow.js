@@ -7,7 +7,7 @@ import { Badge } from "../../parts/page.js";
 import { translated } from "../../reported.js";
 import { href } from "../../route.js";
 import { t } from "../../words.js";
-import { deadLetters, givenName, targetOf, titleOf, total, withFallbacks } from "./data.js";
+import { deadLetters, givenName, promisesDelivery, targetOf, titleOf, total, withFallbacks } from "./data.js";
 
 /** @import { Action, Catalog, OfNode, Resource, Rule } from "./data.js" */
 
@@ -141,7 +141,7 @@ function Branch({ action, isFallback, catalog }) {
       <${Stage} label=${isFallback ? t("Fallback") : t("Rule action")} rows=${rows} errors=${action.metrics}>
         <strong>${titleOf(catalog.actions, action.name)}</strong>
         ${givenName(action) && html`<span>${givenName(action)}</span>`}
-        ${action.params.delivery === "at_least_once" && html`<p><${Badge}>${t("At least once")}<//></p>`}
+        ${promisesDelivery(action) && html`<p><${Badge}>${t("At least once")}<//></p>`}
       <//>
       ${target && html`<${Stage} label=${t("Target")}>${topicText(target)}<//>`}
       ${

@@ -169,9 +169,7 @@ function DeliveryField({ name, param, value, onChange }) {
     [
       "at_least_once",
       t("At least once"),
-      t(
-        "An acknowledged message arrives even if a node dies. A full buffer refuses publishers. Needs `mqtt.session_durability = quorum`.",
-      ),
+      t("An acknowledged message arrives even if a node dies. A full buffer refuses publishers."),
     ],
   ];
   return html`
@@ -180,7 +178,7 @@ function DeliveryField({ name, param, value, onChange }) {
       <div class="fields">
         ${promises.map(
           ([word, title, text]) => html`<label class="promise">
-            <input type="radio" name=${name} value=${word} checked=${value === word} onChange=${() => onChange(word)} />
+            <input type="radio" name=${name} value=${word} checked=${(value || "at_least_once") === word} onChange=${() => onChange(word)} />
             <strong>${title}</strong><small>${reported(text)}</small>
           </label>`,
         )}

@@ -25,6 +25,8 @@ pub(in crate::delivery) struct ConsumerTask {
     shared: Arc<SharedQueue>,
     log: SinkBuffersHandle,
     setup: Arc<QueueSetup>,
+    /// The size limit with which the consumer was configured.
+    bytes_max: u64,
     started: Instant,
     attempts: SendAttempts,
     /// Queries to the replica that have no answer yet, with their numbers.
@@ -37,6 +39,7 @@ impl ConsumerTask {
     pub fn new(shared: Arc<SharedQueue>, log: SinkBuffersHandle, alarms: Alarms) -> ConsumerTask {
         ConsumerTask {
             setup: shared.setup(),
+            bytes_max: 0,
             shared,
             log,
             started: Instant::now(),
@@ -57,7 +60,9 @@ impl ConsumerTask {
         loop {
             if shared.is_closed() {
                 self.with_consumer(|consumer, time, _| consumer.close(time.now));
-            } else if !Arc::ptr_eq(&std::mem::replace(&mut self.setup, shared.setup()), &self.setup) {
+            } else if !Arc::ptr_eq(&std::mem::replace(&mut self.setup, shared.setup()), &self.setup)
+                || self.bytes_max != self.setup.bytes_max()
+            {
                 self.configure();
             }
             let limits = self.setup.limits();
@@ -93,6 +98,7 @@ impl ConsumerTask {
 
     fn configure(&mut self) {
         let options = self.setup.consumer_options();
+        self.bytes_max = options.bytes_max;
         self.with_consumer(|consumer, time, out| consumer.configure(options, time, out));
     }
 
@@ -142,7 +148,7 @@ impl ConsumerTask {
             batch_time: self.setup.options.batch_time,
             dead_letters: owned.dead_letters,
             refused_keys: if consumer.reports_refused_keys() { self.shared.replicated.refused.count() } else { 0 },
-            bytes_max: self.setup.options.bytes_max,
+            bytes_max: self.bytes_max,
             dropped,
             drop_cause,
             rejected: stats.rejected,

@@ -88,7 +88,7 @@ pub const DATA_TO_MQTT_BROKER: ActionType = ActionType {
         Field::new("payload_tmpl", FieldKind::LongText, ["Payload", "消息内容"],
             ["A template. Empty: the whole result as JSON.", "模板。留空则发送 JSON 格式的完整结果。"]).default(""),
         Field::new("qos", FieldKind::Choice(&["inherited_from_source_msg", "0", "1", "2"]), ["QoS", "QoS"],
-            ["The QoS at the other broker.", "发往对端服务器的 QoS。"]).default("inherited_from_source_msg").advanced(),
+            ["The QoS at the other broker. With `at_least_once` an inherited QoS is at least 1.", "发往对端服务器的 QoS。使用 `at_least_once` 时，沿用的 QoS 至少为 1。"]).default("inherited_from_source_msg").advanced(),
         Field::new("linked", FieldKind::Flag, ["Way back of a link", "集群连接的反方向"],
             ["Keeps the properties of the message, and marks it so that no `cluster_link` takes it from the other broker. Needs `mqttv5`.",
              "保留消息的属性并加上标记，使 `cluster_link` 不会再从对端服务器取回该消息。需要 `mqttv5`。"]).default("false").advanced(),
@@ -169,6 +169,8 @@ struct MqttForwardEncoder {
     topic: Option<Template>,
     payload: Template,
     qos: Option<ConstantOrTemplate<QoS>>,
+    /// The lowest QoS that a record takes from its message. With QoS 0 the other broker would confirm nothing.
+    inherited_qos_min: QoS,
     retain: Option<ConstantOrTemplate<bool>>,
     dialect: Dialect,
     is_linked: bool,
@@ -196,6 +198,7 @@ fn compile(params: &Params, resource: &Params, environment: &Environment) -> Res
             .transpose()?,
         payload: template("payload_tmpl", Escape::Body)?,
         qos: qos.map(|text| ConstantOrTemplate::compile(&text, parse_qos, dialect)).transpose()?,
+        inherited_qos_min: if params.is_at_least_once() { QoS::AtLeastOnce } else { QoS::AtMostOnce },
         retain: given("target_retain")
             .map(|text| ConstantOrTemplate::compile(&text, parse_retain, dialect))
             .transpose()?,
@@ -229,7 +232,7 @@ impl Encoder for MqttForwardEncoder {
             topic,
             payload: b"",
             properties: list.properties(),
-            qos: qos.or(original.map(|message| message.qos)).unwrap_or(QoS::AtLeastOnce),
+            qos: qos.or(original.map(|message| message.qos.max(self.inherited_qos_min))).unwrap_or(QoS::AtLeastOnce),
             retain: retain.unwrap_or(original.is_some_and(|message| message.retain)),
             created: original.map_or(Epoch(0), |message| message.created),
             expiry: list.expiry.filter(|_| original.is_some()),

@@ -1,6 +1,7 @@
-//! Delays messages while a rule buffer in the Raft log has no capacity for their records (ADR 0043).
+//! Delays messages while a buffer of a sink has no capacity for their records (ADR 0043).
 
 use broker::{ConnId, DropReason, Event};
+use config::SessionDurability;
 use mqtt::packet::Packet;
 use mqtt::{Frame, Message, Now, QoS, Version};
 
@@ -22,12 +23,10 @@ impl Worker {
     /// Returns whether a PUBLISH must wait for buffer capacity. After `session_quorum_wait` the broker refuses it instead.
     #[inline(never)]
     pub(super) fn must_wait_for_buffer(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
-        let backpressure = self
-            .shard
-            .raft_log()
-            .has_backpressure()
-            .then(|| self.backpressure_for_publish(ConnId(at), version, frame))
-            .flatten();
+        // Without replicated sessions the buffers are on disk, and only their observers know whether they are full.
+        let is_possible = self.shard.raft_log().has_backpressure()
+            || self.conns[at as usize].listener.zone.session_durability != SessionDurability::Quorum;
+        let backpressure = is_possible.then(|| self.backpressure_for_publish(ConnId(at), version, frame)).flatten();
         self.shard.refuse_next_publish(backpressure);
         let next = match (self.blocked.get(&at).copied(), backpressure) {
             (Some(BufferWaitState::RefusedUntil(end)), _) if now < end => return false,

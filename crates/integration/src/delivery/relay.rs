@@ -1,4 +1,4 @@
-//! Carries a batch of records from a node to the one that holds the connection of the bridge, and their outcomes back.
+//! Carries a batch of records to a peer, and their outcomes back: for the one connection of a bridge, and for a hand-over.
 //!
 //! A batch is a sequence of records, each after its length. It goes in parts, so that a large message cannot fill the
 //! control lane.
@@ -10,14 +10,13 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cluster::NodeName;
 use node::Node;
+use pipeline::{Outcome, Record};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::delivery::{Outcome, Record};
-
 const PART_BYTES: usize = 256 << 10;
 /// Maximum number of records that are relayed at once.
-const RECORDS_MAX: usize = 1_024;
+pub(super) const RECORDS_MAX: usize = 1_024;
 /// Maximum size of a batch: more than the largest message of MQTT.
 const BATCH_BYTES_MAX: usize = 260 << 20;
 /// Time limit for a part. The answer to the last part waits for the remote broker.
@@ -26,7 +25,9 @@ const PART_LIMIT: Duration = Duration::from_secs(300);
 /// A part of a batch.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct RelayPart {
-    pub(super) bridge: String,
+    /// The name of the bridge or the queue.
+    #[serde(rename = "bridge")]
+    pub(crate) target: String,
     from: String,
     offset: usize,
     /// In Base64.
@@ -59,19 +60,24 @@ impl From<Outcome> for RelayedOutcome {
 }
 
 /// Sends the first records of a batch through a peer, and returns an outcome for each record of the batch.
-/// `admin/src/api/bridges.rs` answers.
-pub(super) async fn send(node: &Node, peer: &str, bridge: &str, batch: &[Record]) -> Result<Vec<Outcome>, String> {
+/// `query` is the name under which `admin` answers.
+pub(crate) async fn send(
+    node: &Node,
+    peer: &str,
+    (query, target): (&str, &str),
+    batch: &[Record],
+) -> Result<Vec<Outcome>, String> {
     let name = NodeName::parse(peer).map_err(|why| why.to_string())?;
     let (bytes, mut answer) = (encode(batch), Vec::new());
     for (offset, part) in (0..).step_by(PART_BYTES).zip(bytes.chunks(PART_BYTES)) {
         let part = RelayPart {
-            bridge: bridge.to_owned(),
+            target: target.to_owned(),
             from: node.name().to_owned(),
             offset,
             is_last: offset + part.len() == bytes.len(),
             bytes: STANDARD.encode(part),
         };
-        let asked = node.ask_member(name.clone(), json!({"BridgeRelay": part}).to_string().into_bytes(), PART_LIMIT);
+        let asked = node.ask_member(name.clone(), json!({query: part}).to_string().into_bytes(), PART_LIMIT);
         let body = asked.await.map_err(|_| "the node stops")?.map_err(|why| format!("{peer}: {why}"))?;
         answer = serde_json::from_slice::<RelayAnswer>(&body).map_err(|why| format!("{peer}: {why}"))??;
     }
@@ -99,7 +105,7 @@ fn encode(batch: &[Record]) -> Vec<u8> {
 
 /// The incomplete batch of each peer.
 #[derive(Default)]
-pub(super) struct Reassembly(BTreeMap<String, Vec<u8>>);
+pub(crate) struct Reassembly(BTreeMap<String, Vec<u8>>);
 
 impl Reassembly {
     /// Returns the records of a batch after its last part, and none before.
@@ -140,7 +146,7 @@ mod tests {
         let (bytes, mut all) = (encode(&batch), Reassembly::default());
         let mut add = |offset: usize, end: usize, is_last| {
             let bytes = STANDARD.encode(&bytes[offset..end]);
-            let records = all.add(RelayPart { bridge: "b".into(), from: "n".into(), offset, bytes, is_last });
+            let records = all.add(RelayPart { target: "b".into(), from: "n".into(), offset, bytes, is_last });
             records.ok().map(|records| records.iter().map(|record| record.data.len()).collect::<Vec<_>>())
         };
         assert_eq!(
