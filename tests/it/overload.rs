@@ -166,3 +166,31 @@ fn a_consumer_takes_a_queue_that_has_filled_its_node_to_another_one() {
     assert!(matches!(answer, Some(Packet::Connack { present: true, code: 0, .. })), "{answer:?}");
     (0..taken).for_each(|_| assert_eq!(client.message().payload.len(), payload.len()));
 }
+
+#[test]
+fn a_client_with_random_ids_cannot_fill_a_node_and_costs_a_sleeping_device_nothing() {
+    for durability in ["quorum", "memory"] {
+        let mut node = Node::new();
+        limit(&node, WHOLE_LIMIT);
+        node.set("mqtt.session_durability", durability);
+        node.start();
+        let connect = |user: &str, id: &str| node.connect(id).level(Level::V311).username(user).keep().open();
+        let mut sleeper = connect("meter", "sleeper");
+        sleeper.subscribe("commands", 1);
+        sleeper.close();
+        node.client("back end").publish("commands", "wake up", 1);
+        assert_eq!(node.json(&["clients", "show", "sleeper"])["expiry_interval"], u32::MAX);
+        // The filters alone are larger than the memory.
+        for number in 0..WHOLE_LIMIT / 200_000 {
+            let mut client = connect("app", &format!("app-{number}"));
+            let filters = ["a", "b", "c", "d"].map(|level| format!("{number}/{}", level.repeat(50_000)));
+            let id = client.send_subscribe(&filters.each_ref().map(String::as_str), 1, vec![]);
+            assert_eq!(client.suback(id), [1; 4]);
+            client.close();
+        }
+        until("the log names the user", || {
+            node.console().lines().any(|line| line.contains("never resumed") && line.contains("Users: \"app\""))
+        });
+        assert_eq!(connect("meter", "sleeper").message().text(), "wake up");
+    }
+}

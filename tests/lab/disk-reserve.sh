@@ -4,7 +4,7 @@
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 1
-node s1 emqx@s1.emqx.io mqtt.session_durability=quorum zone.external.max_mqueue_len=0 zone.external.mqueue_overflow=refuse
+node s1 emqx@s1.emqx.io mqtt.session_durability=quorum zone.external.max_mqueue_bytes=0 zone.external.mqueue_overflow=refuse
 disk=$DIR/s1/data
 mount -t tmpfs -o size=100m none "$disk" || skip "no file system can be mounted here"
 trap 'rc=$?; umount -l "$disk"; set +e; (exit $rc); end_lab' EXIT

@@ -45,6 +45,6 @@ pub use observers::selection::{Selection, Selector, SelectorScope};
 
 pub use sessions::{
     EvictionOptions, ImportedSession, LogEntry, RemainingClientCounts, SessionMoveCounts, StoredSession,
-    StoredSessions, handoff_client_id,
+    StoredSessions, Victim, handoff_client_id,
 };
 pub use shard::{PacketInput, Shard, ShardConfig, assigned_client_id, check_filter};

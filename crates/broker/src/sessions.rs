@@ -55,6 +55,7 @@ pub use evict::{EvictionOptions, RemainingClientCounts};
 pub use handoff::migration::handoff_client_id;
 pub use handoff::pushes::SessionMoveCounts;
 pub use local::session_log::{ImportedSession, LogEntry, StoredSession, StoredSessions};
+pub use shortage::Victim;
 pub(crate) use state::ShardSessions;
 pub(crate) use step::OpaqueStep;
 pub(crate) use transit::{ArrivingSession, OpaqueTransit};

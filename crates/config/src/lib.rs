@@ -97,8 +97,8 @@ pub use settings::tls::{
 };
 pub use settings::web_hook::{PayloadEncoding, WebHook};
 pub use settings::zone::{
-    AnonymousPolicy, DefaultPriority, DenyAction, FixedSettingReasons, OverflowPolicy, PlaceholderRules, QueueLimit,
-    ReadCheck, SessionDurability, Verdict, Zone, Zones,
+    AUTO_BYTES, AnonymousPolicy, DefaultPriority, DenyAction, FixedSettingReasons, OverflowPolicy, PlaceholderRules,
+    QueueLimit, ReadCheck, SessionDurability, Verdict, Zone, Zones, queue_room,
 };
 pub use shipped::SHIPPED_COOKIE;
 pub use suggest::nearest_word;

@@ -182,7 +182,9 @@ fn each_zone_and_gateway_is_protected_without_a_line() {
     assert_eq!(settings.all_listeners().count(), 6);
     for Listener { zone, .. } in settings.all_listeners() {
         assert_eq!((zone.allow_anonymous, zone.enable_acl, zone.enable_ban), (AnonymousPolicy::Auto, true, true));
-        assert_eq!((zone.max_mqueue_len, zone.max_mqueue_bytes), (None, Some(1 << 30)));
+        assert_eq!((zone.max_mqueue_len, zone.max_mqueue_bytes), (None, Some(crate::AUTO_BYTES)));
+        assert_eq!(zone.mqueue_bytes_in_memory(), Some(1 << 30));
+        assert_eq!(zone.session_expiry_interval.as_secs(), u64::from(u32::MAX));
         assert_eq!((zone.session_durability, zone.ignore_loop_deliver), (SessionDurability::Quorum, false));
     }
     assert_eq!(settings.broker.session_alone_after, Some(Duration::from_secs(3)));

@@ -62,6 +62,12 @@ impl DiskUse {
 }
 
 impl Capacity {
+    /// True once memory is short. With a large `backlog` it is true a reserve earlier, as a shortage refuses its messages at once.
+    pub fn is_memory_nearly_full(&self, backlog: u64) -> bool {
+        let short = (EARLY_RESERVES - 1) * self.memory_reserve;
+        self.memory_free < short + if backlog > short { self.memory_reserve } else { 0 }
+    }
+
     /// True if a replica that catches up may grow from one size in memory to another.
     pub(crate) fn allows_growth(&self, from: u64, to: u64) -> bool {
         to.saturating_sub(from + self.memory_reserve / SMALL_REPLICA_SHARE) <= self.memory_for_copies()

@@ -185,6 +185,9 @@ pub(crate) struct StatusTail {
     pub is_replicant: bool,
     /// The bytes that the node can store before its disk is short; `None` from a guest.
     pub disk_above_reserve: Option<u64>,
+    /// [`crate::Capacity::disk_size`]; `None` from release 0.6.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub disk_size: Option<u64>,
 }
 
 /// The facts for the [`crate::ReplicaBudget`] of the receiver, and the verdict of the sender's.
@@ -217,7 +220,8 @@ impl Status {
         let PlacedStatus { received, is_sparse, size, .. } = other.placed;
         let placed = PlacedStatus { received, is_sparse, size, ..self.placed };
         let room = RoomStatus { applied_by_others: other.tail.room.applied_by_others, ..self.tail.room };
-        let tail = StatusTail { room, disk_above_reserve: other.tail.disk_above_reserve, ..self.tail };
+        let StatusTail { disk_above_reserve, disk_size, .. } = other.tail;
+        let tail = StatusTail { room, disk_above_reserve, disk_size, ..self.tail };
         Status { last, applied, sync_ms, memory_free, settled, regard, placed, tail, ..*self } == *other
     }
 }

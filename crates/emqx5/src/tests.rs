@@ -70,7 +70,8 @@ fn the_shipped_file_stands_for_that_of_emqx_5() {
         broker.shared_subscription_strategy = round_robin
         zone.default.retry_interval = infinity
         zone.default.mqueue_default_priority = lowest
-        zone.default.max_mqueue_len = 1000
+        zone.default.max_mqueue_len = 0
+        zone.default.session_expiry_interval = infinity
         zone.default.max_inflight = 32
         zone.default.ignore_loop_deliver = false
         listener.tcp.default.max_conn_rate = 0

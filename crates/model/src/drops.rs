@@ -89,6 +89,9 @@ reasons! {
         "dropped, as the ACL denies them to a subscriber";
     PublisherBanned [delivery_dropped, delivery_dropped_banned] = "" as "publisher_banned",
         "dropped, as their publisher is banned (recheck_publishers)";
+    // A user name stands for the client, see `abandoned.rs`.
+    Abandoned [] = "messages_dropped/abandoned",
+        "dropped with sessions that were never resumed, as disk or memory is short. An empty session counts as one";
     // A node stands for the client, see `DropReason::is_counted_by_node`.
     NodeQueueFull [] = "messages_dropped/node_queue_full", "dropped, as the queue for a node that cannot be reached is full";
     NodeGone [] = "messages_dropped/node_gone", "dropped, as the silent node for which they waited has ended or was removed";

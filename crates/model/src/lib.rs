@@ -2,6 +2,7 @@
 //! The crate is pure: it has no clock, sockets, threads or randomness of its own.
 #![forbid(unsafe_code)]
 
+pub mod abandoned;
 pub mod access;
 pub mod assignment;
 pub mod collections;

@@ -12,7 +12,7 @@ use crate::conversion::{Conversion, Place};
 const NEVER_SECS: u64 = u32::MAX as u64;
 /// Room for the topic and the properties beside a payload of `message_size_limit`.
 const HEADER_BYTES: i64 = 4096;
-/// The shipped limit of a queue.
+/// The least limit of a queue whose size the file of Mosquitto names.
 const QUEUE_BYTES: i64 = 1 << 30;
 /// The size of a message that is assumed where Mosquitto limits only their number.
 const MESSAGE_BYTES: i64 = 64 << 10;
@@ -78,16 +78,12 @@ impl Zones<'_> {
         self.set("max_mqueue_len", 0, origin);
         if kept == 0 {
             self.set("max_mqueue_bytes", 0, origin);
-        } else {
+        } else if let Some(place) = origin {
             let megabytes = kept.max(QUEUE_BYTES) >> 20;
             self.set("max_mqueue_bytes", format!("{megabytes}MB"), origin);
-            origin.into_iter().for_each(|place| self.set("mqueue_overflow", "drop_oldest", Some(place)));
-            let then = if origin.is_some() { "drops its oldest message" } else { "holds its publishers back" };
-            let text = format!("and then {then}. Mosquitto keeps fewer, and drops the newest");
-            self.out.note(
-                origin.unwrap_or(&self.conf.place),
-                format!("the queue of a client holds {megabytes} MB, {text}"),
-            );
+            self.set("mqueue_overflow", "drop_oldest", origin);
+            let text = "and then drops its oldest message. Mosquitto keeps fewer, and drops the newest";
+            self.out.note(place, format!("the queue of a client holds {megabytes} MB, {text}"));
         }
         let qos0 = global.take_if_true("queue_qos0_messages", self.out);
         self.set("mqueue_store_qos0", qos0.is_some(), qos0.map(|line| &line.place));

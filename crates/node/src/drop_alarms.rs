@@ -98,7 +98,7 @@ impl DropEpisodes {
             let all = self.add(reason, tally, now);
             let (total, last_at) = (node.stats_for(reason).total + tally.total(), Some(Clock::epoch().0));
             node.records.lock().insert(reason, DropReasonStats { total, last_at, last_episode: all.clone() });
-            let (list, name) = if reason.is_counted_by_node() { ("nodes", "node") } else { ("clients", "clientid") };
+            let (_, list, name) = counted_by(reason);
             let worst: Vec<_> =
                 all.top_clients().iter().map(|(id, count)| json!({ name: id, "count": count })).collect();
             let details = json!({ "reason": reason.short_name(), "count": all.total(), list: worst });
@@ -160,8 +160,17 @@ fn describe_drops(reason: DropReason, tally: &DropTally) -> String {
     let named = &worst[..worst.len().min(NAMED_MAX)];
     let clients: Vec<String> = named.iter().map(|(id, count)| format!("{id:?} ({count})")).collect();
     let others = if named.iter().map(|(_, count)| count).sum::<u64>() < total { " and others" } else { "" };
-    let label = if reason.is_counted_by_node() { "Nodes" } else { "Clients" };
+    let (label, ..) = counted_by(reason);
     format!("{text}. {label}: {}{others}", clients.join(", "))
+}
+
+/// Returns the label of the names in a tally, and their keys in the details of an alarm.
+fn counted_by(reason: DropReason) -> (&'static str, &'static str, &'static str) {
+    match reason {
+        DropReason::Abandoned => ("Users", "users", "username"),
+        _ if reason.is_counted_by_node() => ("Nodes", "nodes", "node"),
+        _ => ("Clients", "clients", "clientid"),
+    }
 }
 
 #[cfg(test)]

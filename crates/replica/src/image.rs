@@ -15,6 +15,7 @@ use crate::queues::backlog::ItemDeltaCodec;
 use crate::queues::item::{JournalMessage, QueueItem};
 use crate::queues::pace::DeliveryRate;
 use crate::queues::queue::Queue;
+use crate::queues::room::QueueRoom;
 use crate::queues::walk::{QueueOwner, QueueWalk};
 use crate::relays::ended::EndedSubscription;
 use crate::session::{Session, SessionPresence};
@@ -28,6 +29,8 @@ use crate::unreleased::Fingerprint;
 const FINGERPRINTS: &str = "\0fingerprints ";
 /// The same for the slot of a session with [`Session::silent_since`].
 const SILENT: &str = "\0silent ";
+/// The same for [`Counters::room`].
+const ROOM: &str = "\0room ";
 const PIECE_BYTES: usize = 256 << 10;
 /// Upper bound for session slots in an image. No node has the memory for more sessions.
 const SLOTS_MAX: u32 = 1 << 28;
@@ -41,7 +44,7 @@ enum ImageRecord<'a> {
     Counters(Counters),
     /// One session. Sessions are written in ascending order of slots.
     Session(SessionRecord<'a>),
-    /// The key of a shared group with a work queue, or a text that begins with [`FINGERPRINTS`] or [`SILENT`].
+    /// The key of a shared group with a work queue, or a text that begins with [`FINGERPRINTS`], [`SILENT`] or [`ROOM`].
     Group(&'a str),
     /// Queue items of the preceding session or group, see [`ItemDeltaCodec`].
     Items(Raw<'a>),
@@ -111,7 +114,8 @@ impl SessionsImage {
         if counters.are_readers_suspended {
             codec::put(&mut piece, &ImageRecord::ReadersSuspended);
         }
-        SessionsImage { walk, copies, fake_groups: Vec::new(), piece, has_addresses: true }
+        let room = (counters.room != QueueRoom::default()).then(|| format!("{ROOM}{}", counters.room.0));
+        SessionsImage { walk, copies, fake_groups: Vec::from_iter(room), piece, has_addresses: true }
     }
 
     /// Returns the pieces of the image without journal addresses, so that they are equal on all replicas.
@@ -213,6 +217,10 @@ impl ImageLoader {
                 }
                 ImageRecord::Group(text) if text.starts_with(SILENT) => {
                     self.sessions.restore_silence(text[SILENT.len()..].parse().ok()?)?
+                }
+                ImageRecord::Group(text) if text.starts_with(ROOM) => {
+                    let room = QueueRoom(text[ROOM.len()..].parse().ok()?);
+                    self.sessions.set_room(|_, _| room)
                 }
                 ImageRecord::Group(key) => self.owner = Some(QueueOwner::Group(key.into())),
                 ImageRecord::Ended(ended) => self.sessions.ended.push(ended),

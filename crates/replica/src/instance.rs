@@ -24,6 +24,7 @@ use crate::copies::BackupCopyState;
 use crate::declared::timeouts::WorkerWatch;
 use crate::id_filter::IdFilter;
 use crate::notice::{Notice, Notices, ReplicaMode};
+use crate::queues::room::QueueRoom;
 use crate::queues::sweep::{QueueMetrics, Sweep, TopQueues};
 use crate::remote::state::Remote;
 use crate::remote::wire::{self, Call};
@@ -406,7 +407,10 @@ impl Replica {
             queued: totals.queued,
             queued_bytes: totals.queued_bytes,
             survey: self.sweep.survey.clone(),
-            crowded: (sessions.crowded.len(), crowded.map(|(name, queue)| QueueMetrics::new(name, &queue)).collect()),
+            crowded: (
+                sessions.crowded.len(),
+                crowded.map(|(name, queue)| QueueMetrics::new(name, &queue, sessions.counters.room)).collect(),
+            ),
             dropped: sessions.dropped,
             upstream: self.upstream(),
             has_routes: self.remote.guest.as_ref().is_none_or(|guest| guest.routes.is_some()),
@@ -444,9 +448,18 @@ impl Replica {
             Extension::Reunited.encode_into(&mut reunited);
             self.group.propose_in_this_history(ProposalOrigin::Replica, reunited);
         }
+        self.new_queue_room(now).into_iter().for_each(|room| Extension::QueueRoom(room).encode_into(&mut requests));
         if !requests.is_empty() {
             self.group.propose(ProposalOrigin::Replica, requests);
         }
+    }
+
+    /// Returns the room that the disks allow, if the Raft log should get it. A member that is down may have the smallest disk.
+    fn new_queue_room(&self, now: Now) -> Option<QueueRoom> {
+        let (room, wanted) = (self.sessions().counters.room, QueueRoom::on_disk(self.group.smallest_disk(now)));
+        let is_known = wanted < room || self.running.len() == self.copying.members.len();
+        let next = room.towards(wanted, self.sweep.survey.automatic_bytes);
+        (self.sessions().has_version_6() && is_known && !room.is_near(next)).then_some(wanted)
     }
 
     /// Handles the proposals that have been applied. Returns the number of applied imports, for [`ReplicaOutput::imported`].

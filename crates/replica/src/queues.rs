@@ -5,5 +5,6 @@ pub mod item;
 pub(crate) mod pace;
 pub(crate) mod packed;
 pub mod queue;
+pub(crate) mod room;
 pub(crate) mod sweep;
 pub(crate) mod walk;

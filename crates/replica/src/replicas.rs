@@ -9,6 +9,7 @@
 //! | `first_copies` | the replicas that a new node gets before it is ready |
 //! | `imports`, `survey` | imports into all groups, also into those of which this node is a guest |
 
+mod abandoned;
 mod dividing;
 mod envelope;
 mod first_copies;
@@ -27,6 +28,7 @@ use config::Zones;
 use consensus::{
     Bytes, Capacity, Effect, Machine, MemberState, NodeKey, Now, Placement, ReplicaBudget, Setup, StateSize,
 };
+use model::abandoned::SizeCap;
 use model::queue_step::TraceScope;
 use model::routing::routes::Change;
 use model::{QueueLimitSource, SessionGroup, SessionGroups};
@@ -92,6 +94,7 @@ pub struct Replicas {
     /// One for each resource that can be short.
     censuses: [Census; 2],
     held_filters: HeldFilters,
+    size_caps: [SizeCap; 2],
     budget: ReplicaBudget,
     may_found: bool,
     is_stopping: bool,
@@ -130,6 +133,7 @@ impl Replicas {
             growth: QueueGrowth::default(),
             censuses: Default::default(),
             held_filters: HeldFilters::default(),
+            size_caps: Default::default(),
             budget: ReplicaBudget::default(),
             may_found: true,
             is_stopping: false,
@@ -305,6 +309,11 @@ impl Replicas {
         let mut answers = std::mem::take(&mut self.buffer_answers);
         self.participants.iter_mut().for_each(|participant| answers.append(&mut participant.take_buffer_answers()));
         answers
+    }
+
+    /// See [`consensus::Group::smallest_disk`].
+    pub fn smallest_disk(&self, now: Now) -> u64 {
+        self.participants[0].group.smallest_disk(now)
     }
 
     /// Takes the messages that full queues have dropped since the last call.

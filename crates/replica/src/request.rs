@@ -16,6 +16,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::division::{DivideStep, DivisionAck};
 use crate::queues::item::{BufferRecordId, JournalMessage};
+use crate::queues::room::QueueRoom;
 use crate::relays::formats::RelayRequest;
 use crate::unreleased::Fingerprint;
 
@@ -201,6 +202,8 @@ pub enum Extension<'a> {
         name: &'a str,
         is_group: bool,
     },
+    /// Moves the size of the limit `auto` towards this one. Needs state machine version 6.
+    QueueRoom(QueueRoom),
 }
 
 /// A request about streams and declared queues. Their creation needs state machine version 5.

@@ -51,6 +51,7 @@ use crate::division::DivisionState;
 use crate::filters::{Subscriber, SubscriptionIndex};
 use crate::notice::{FlushBarrier, Notice, StoredProfile, WantedEvents};
 use crate::queues::backlog::BlockPool;
+use crate::queues::room::QueueRoom;
 use crate::queues::walk::{QueueOwner, WorkQueues};
 use crate::relays::ended::EndedSubscriptions;
 use crate::relays::formats::RelayProgress;
@@ -87,6 +88,9 @@ pub(crate) struct Counters {
     /// True while the read rules of absent sessions may be out of date, and so deny nothing. It has its own image record.
     #[serde(skip)]
     pub are_readers_suspended: bool,
+    /// It has its own image record too.
+    #[serde(skip)]
+    pub room: QueueRoom,
 }
 
 /// The timer of a session, see [`Session::next_timer_at`]. Most offline sessions have a timer, so the struct is packed.
@@ -393,7 +397,7 @@ impl Sessions {
     }
 
     fn remove(&mut self, slot: u32) -> Session {
-        let fill = QueueFill::from_queue(&self.table[slot].queue());
+        let fill = QueueFill::from_queue(&self.table[slot].queue(), self.counters.room);
         self.account_queue_change(&QueueOwner::Session(slot), fill, QueueFill::default(), 0);
         self.remove_from_indexes(slot);
         let session = self.table.remove(slot);

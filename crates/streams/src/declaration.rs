@@ -58,7 +58,7 @@ pub struct QueueTerms {
     pub ack_timeout_secs: u32,
     /// From 1 to [`QueueTerms::DELIVERIES_MAX`].
     pub max_deliveries: u8,
-    /// The limits for the waiting jobs of one session group. Its dead letters have the same.
+    /// The limits for the waiting jobs of one session group. Its dead letters have the same. 0 jobs is no limit.
     pub max_jobs: u32,
     pub max_bytes: u64,
     /// True if workers with QoS 0, or without a replicated session, may take jobs.

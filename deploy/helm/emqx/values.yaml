@@ -21,7 +21,7 @@ emqxLoadedModules: ""
 # Restarts the pods, one by one, when their configuration changes.
 recreatePods: true
 
-# Persistent sessions with their queues, retained messages, users, rights and bans, which every pod stores. One queue may have 1 GB.
+# Persistent sessions with their queues, retained messages, users, rights and bans, which every pod stores. One queue may occupy a quarter.
 # Choose the size at the installation: `helm upgrade` cannot change it.
 persistence:
   enabled: true

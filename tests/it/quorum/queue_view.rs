@@ -103,7 +103,7 @@ fn follow_a_queue(nodes: &[Node]) {
         json!([first["topic"], first["qos"], first["from_clientid"], first["size"]]),
         json!(["t", 1, "publisher", 1])
     );
-    assert_eq!(early["max_bytes"], 1 << 30);
+    assert!((1 << 20..config::AUTO_BYTES).contains(&early["max_bytes"].as_u64().unwrap()), "{early}");
     assert!((1..=first["age_ms"].as_u64().unwrap()).contains(&early["oldest_age_ms"].as_u64().unwrap()));
 
     let mut client = slow(home);

@@ -124,6 +124,7 @@ fn trimming_passes_an_absent_reader_which_is_told_of_the_gap() {
     assert!(first.topic != "dev/1" && user_property(&first, "stream-gap").is_some(), "{}", first.topic);
     assert_eq!(user_property(&second, "stream-gap"), None);
     until("the alarm is raised", || has_alarm(&nodes[0], "stream_gap/meters"));
+    until("the early cut is reported", || has_alarm(&nodes[0], "stream_cut/meters"));
     let listed = nodes[0].flockmq(&["streams", "list"]);
     let is_date = |word: &str| word.starts_with("20") && word.matches('-').count() == 2;
     assert!(listed.ok().split_whitespace().any(is_date), "it is complete since a date: {listed:?}");
@@ -134,6 +135,24 @@ fn trimming_passes_an_absent_reader_which_is_told_of_the_gap() {
 
     ctl(&nodes[0], "streams update meters --max-age 1s").ok();
     until("all messages are too old", || state(&nodes[0])["messages"] == 0);
+    until("age raises no alarm", || !has_alarm(&nodes[0], "stream_cut/meters"));
+}
+
+#[test]
+fn without_limits_a_stream_and_a_queue_get_their_part_of_the_disk() {
+    let nodes = with_stream(1, "--max-age 7d");
+    assert_eq!(state(&nodes[0])["max_bytes"], "auto");
+    ctl(&nodes[0], "queues create print jobs/#").ok();
+    let queue = platform(&nodes[0], "GET /api/v4/queues/print", "")["data"].take();
+    assert_eq!((&queue["max_jobs"], &queue["max_bytes"]), (&json!(0), &json!("auto")));
+    absent(&nodes[0], "device", "dev/#", 1);
+    send_numbers(&nodes[0], "dev/1", 1..=3);
+    nodes[0].client("office").publish("jobs/1", "page", 1);
+    let room = config::queue_room(::platform::host::disk_space(&nodes[0].conf()).unwrap().1);
+    until("all three have that limit", || {
+        let status = platform(&nodes[0], "GET /api/v4/durable_sessions", "").to_string();
+        status.matches(&format!("\"bytes_max\":{room}")).count() >= 3
+    });
 }
 
 #[test]

@@ -6,7 +6,7 @@ preload=           # the library that makes syncs fail and clocks jump
 # A full queue, or an expiry after a jump of the clock, would be a loss that the guarantees allow.
 LOSSLESS=(
 	mqtt.session_quorum_wait=2s node.shards=2
-	zone.external.max_mqueue_len=0 zone.external.session_expiry_interval=365d zone.external.await_rel_timeout=365d
+	zone.external.max_mqueue_bytes=1GB zone.external.session_expiry_interval=365d zone.external.await_rel_timeout=365d
 )
 
 # The control socket is a file, so the command need not enter the host. That would start several more processes.

@@ -35,7 +35,7 @@ pub(super) struct DropCount {
     alarm: Option<String>,
     /// The last time, in milliseconds since 1970.
     last_at: Option<u64>,
-    /// Up to 8 clients or shared groups that had most messages during the last alarm.
+    /// Up to 8 clients or shared groups that had most messages during the last alarm. `abandoned` has user names.
     clients: Vec<DropShare>,
     /// The same for nodes that messages have waited for.
     peers: Vec<DropShare>,

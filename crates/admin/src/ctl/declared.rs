@@ -22,7 +22,7 @@ pub(super) const QUEUES: &[Command] = command_table! {
     "queues create <Name> <Filter> [Options]" => |call| put(call, "queues", Method::POST), "Declare the shared group $share/NAME/FILTER a queue that loses no job\n\
         --ack-timeout 60s    a worker that acknowledges nothing for so long loses its jobs\n\
         --max-deliveries 5   a job that fails so often is a dead letter\n\
-        --max-jobs 1000000, --max-bytes 1GB   a full queue refuses publishers\n\
+        --max-jobs N, --max-bytes auto   a full queue refuses publishers\n\
         --allow-clean        workers may have QoS 0 or a clean session\n\
         --tenant NAME        also for the other commands";
     "queues update <Name> [Options]" => |call| put(call, "queues", Method::PUT), "Change the given options";
@@ -35,7 +35,7 @@ pub(super) const QUEUES: &[Command] = command_table! {
 pub(super) const STREAMS: &[Command] = command_table! {
     "streams list" => |call| list(call, "streams"), "List the streams with their sizes";
     "streams create <Name> <Filter> [Options]" => |call| put(call, "streams", Method::POST), "Keep the history of the topics of a filter\n\
-        --max-age 7d, --max-bytes 1GB   the oldest messages beyond these go\n\
+        --max-age 7d, --max-bytes auto   the oldest messages beyond these go\n\
         --overflow refuse    a full stream refuses publishers instead\n\
         --tenant NAME        also for the other commands";
     "streams show <Name>" => show, "Show a stream";

@@ -20,11 +20,13 @@ use crate::rest::{Refusal, Result};
 const COUNT_MAX: usize = 1_000;
 const OF_TENANT_MAX: usize = 100;
 
-fn bytes_max(declaration: &Declaration) -> u64 {
-    match declaration.terms {
+/// The limit in bytes, with the present size of `auto`.
+pub fn bytes_max(node: &Node, declaration: &Declaration) -> u64 {
+    let limit = match declaration.terms {
         Terms::Queue(terms) => terms.max_bytes,
         Terms::Stream(terms) => terms.max_bytes,
-    }
+    };
+    if limit == config::AUTO_BYTES { node.queue_room() } else { limit }
 }
 
 /// Checks a new or changed declaration against all that will exist, which may include an earlier one of its name.
@@ -47,7 +49,7 @@ pub fn check(node: &Node, new: &Declaration, all: &[Declaration]) -> std::result
     // At its limit a tenant cannot publish, and a stream that is not full itself would make no room.
     let streams = of_owner().chain([new]).filter(|it| it.kind() == Kind::Stream && new.kind() == Kind::Stream);
     match owner.and_then(|name| crate::tenants::find(node, name)?.limits.max_stored_bytes) {
-        Some(limit) if streams.map(bytes_max).sum::<u64>() > limit / 2 => Err((
+        Some(limit) if streams.map(|it| bytes_max(node, it)).sum::<u64>() > limit / 2 => Err((
             "max_bytes",
             format!("the streams of this tenant may have {} together: half its max_stored_bytes", size(limit / 2)),
         )),
@@ -58,7 +60,7 @@ pub fn check(node: &Node, new: &Declaration, all: &[Declaration]) -> std::result
 /// Returns a warning if all streams and queues together may need more than half of this node's disk.
 pub fn disk_warning(node: &Node, all: &[Declaration]) -> Option<String> {
     let (_, disk) = platform::host::disk_space(&node.settings().node.data_dir)?;
-    let wanted: u64 = all.iter().map(bytes_max).sum();
+    let wanted: u64 = all.iter().map(|it| bytes_max(node, it)).sum();
     (wanted > disk / 2).then(|| {
         format!(
             "all streams and queues may grow to {}, more than half of this node's disk of {}",

@@ -1,6 +1,7 @@
 //! A stream or a queue as the REST API, manifests and exports have it.
 
 use broker::streams::declaration::{Declaration, QueueTerms, StreamTerms, Terms};
+use config::AUTO_BYTES;
 use mqtt::tenant;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -26,7 +27,7 @@ pub struct StreamEntry {
     /// The default is `7d`. With `0` messages do not age.
     #[serde(deserialize_with = "text_or_number")]
     pub max_age: Option<String>,
-    /// After compression. The default is `1GB`.
+    /// After compression. The default is `auto`: the stream may occupy a quarter of the smallest disk.
     #[serde(deserialize_with = "text_or_number")]
     pub max_bytes: Option<String>,
     pub overflow: Overflow,
@@ -56,9 +57,9 @@ pub struct QueueEntry {
     pub ack_timeout: Option<String>,
     /// A job is a dead letter after so many failed deliveries. The default is 5.
     pub max_deliveries: Option<u32>,
-    /// With so many waiting jobs, or dead letters, publishers are refused. The default is 1,000,000.
+    /// With so many waiting jobs, or dead letters, publishers are refused. The default is 0: no limit.
     pub max_jobs: Option<u32>,
-    /// The same for their size. The default is `1GB`.
+    /// The same for their size. The default is `auto`: they may occupy a quarter of the smallest disk.
     #[serde(deserialize_with = "text_or_number")]
     pub max_bytes: Option<String>,
     /// Lets workers with QoS 0 or a clean session take jobs, which their crash may lose.
@@ -120,7 +121,7 @@ impl Entry {
                 tenant,
                 filter,
                 max_age: with_unit(terms.max_age_secs.into(), TIMES),
-                max_bytes: with_unit(terms.max_bytes, SIZES),
+                max_bytes: size_text(terms.max_bytes),
                 overflow: if terms.refuses { Overflow::Refuse } else { Overflow::DropOldest },
             }),
             Terms::Queue(terms) => Entry::Queue(QueueEntry {
@@ -130,7 +131,7 @@ impl Entry {
                 ack_timeout: with_unit(terms.ack_timeout_secs.into(), TIMES),
                 max_deliveries: Some(terms.max_deliveries.into()),
                 max_jobs: Some(terms.max_jobs),
-                max_bytes: with_unit(terms.max_bytes, SIZES),
+                max_bytes: size_text(terms.max_bytes),
                 allow_clean: terms.allows_clean,
             }),
         }
@@ -154,14 +155,12 @@ impl StreamEntry {
 
 impl QueueEntry {
     fn terms(&self) -> Result<QueueTerms, Mistake> {
-        let (most, max_jobs) = (QueueTerms::DELIVERIES_MAX, self.max_jobs.unwrap_or(1_000_000));
+        let most = QueueTerms::DELIVERIES_MAX;
         let deliveries = u8::try_from(self.max_deliveries.unwrap_or(5)).ok().filter(|count| (1..=most).contains(count));
         Ok(QueueTerms {
             ack_timeout_secs: seconds("ack_timeout", &self.ack_timeout, "60s")?,
             max_deliveries: deliveries.ok_or(("max_deliveries", format!("max_deliveries must be from 1 to {most}")))?,
-            max_jobs: (max_jobs > 0)
-                .then_some(max_jobs)
-                .ok_or(("max_jobs", "max_jobs must be at least 1".to_owned()))?,
+            max_jobs: self.max_jobs.unwrap_or(0),
             max_bytes: bytes(&self.max_bytes)?,
             allows_clean: self.allow_clean,
         })
@@ -180,9 +179,15 @@ fn seconds(field: &'static str, text: &Option<String>, default: &str) -> Result<
 }
 
 fn bytes(text: &Option<String>) -> Result<u64, Mistake> {
-    let size = config::value::byte_size(text.as_deref().unwrap_or("1GB")).ok();
-    let why = || ("max_bytes", format!("max_bytes must be a size in MB or GB, from 1MB to {}GB", BYTES_MAX >> 30));
+    let Some(text) = text.as_deref().filter(|text| *text != "auto") else { return Ok(AUTO_BYTES) };
+    let size = config::value::byte_size(text).ok();
+    let why =
+        || ("max_bytes", format!("max_bytes must be auto, or a size in MB or GB, from 1MB to {}GB", BYTES_MAX >> 30));
     size.filter(|size| (BYTES_MIN..=BYTES_MAX).contains(size)).ok_or_else(why)
+}
+
+fn size_text(bytes: u64) -> Option<String> {
+    if bytes == AUTO_BYTES { Some("auto".to_owned()) } else { with_unit(bytes, SIZES) }
 }
 
 fn with_unit(amount: u64, units: [(&str, u64); 4]) -> Option<String> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use broker::replica::SessionGroup;
-use broker::streams::declaration::Kind as Declared;
+use broker::streams::declaration::{Kind as Declared, Terms};
 use broker::streams::log::Status;
 use mqtt::tenant;
 use node::Node;
@@ -14,6 +14,8 @@ use serde_json::json;
 
 /// The alarm of a gap ends this long after the last one.
 const GAP_ALARM: Duration = Duration::from_secs(600);
+/// The same for a cut. A slow stream drops a block only once an hour.
+const CUT_ALARM: Duration = Duration::from_secs(2 * 3_600);
 
 type Gauge = (Declared, &'static str, &'static str, fn(&Status) -> u64);
 const GAUGES: [Gauge; 7] = [
@@ -33,7 +35,8 @@ pub struct Signals {
     led: BTreeMap<SessionGroup, Vec<Status>>,
     /// The counts in the active alarms about dead letters, by the name of the queue.
     letters: BTreeMap<String, u64>,
-    gaps: BTreeMap<String, Instant>,
+    /// The ends of the alarms about gaps and cuts, by their names.
+    ends: BTreeMap<String, Instant>,
 }
 
 impl Signals {
@@ -62,10 +65,14 @@ impl Signals {
     }
 
     pub fn take_survey(&mut self, node: &Node, group: SessionGroup, all: &[Status]) {
-        self.gaps
-            .extract_if(.., |_, at| at.elapsed() > GAP_ALARM)
-            .for_each(|(name, _)| node.alarms().deactivate(&name));
-        if self.led.insert(group, all.to_vec()).is_none_or(|before| before.is_empty()) && all.is_empty() {
+        let before = self.led.insert(group, all.to_vec()).unwrap_or_default();
+        for old in before.iter().filter(|it| it.declaration.kind() == Declared::Stream) {
+            let is_same =
+                |it: &&Status| it.declaration.name == old.declaration.name && it.declaration.kind() == Declared::Stream;
+            self.report_cut(node, old, all.iter().find(is_same));
+        }
+        self.ends.extract_if(.., |_, at| *at <= Instant::now()).for_each(|(name, _)| node.alarms().deactivate(&name));
+        if before.is_empty() && all.is_empty() {
             return;
         }
         let mut letters = self.totals(Declared::Queue, |it| it.head.count, u64::saturating_add);
@@ -89,6 +96,30 @@ impl Signals {
         let details = json!({"stream": stream, "clientid": client});
         tracing::warn!(stream, clientid = client, "a reader {text}");
         node.alarms().update(&alarm, details, format!("the reader {client} of the stream {stream} {text}"));
-        self.gaps.insert(alarm, Instant::now());
+        self.ends.insert(alarm, Instant::now() + GAP_ALARM);
+    }
+
+    /// Raises an alarm if a stream has just dropped messages that were not too old. New limits end it.
+    fn report_cut(&mut self, node: &Node, old: &Status, new: Option<&Status>) {
+        let name = &old.declaration.name;
+        let alarm = format!("stream_cut/{name}");
+        if new.is_none_or(|new| new.declaration != old.declaration) {
+            self.ends.entry(alarm.clone()).and_modify(|at| *at = Instant::now());
+        }
+        let Some(Status { declaration, extent, .. }) = new else { return };
+        let kept_secs = Clock::epoch().0.saturating_sub(extent.trimmed_until / 1_000) / 1_000;
+        // The leader's clock has dated the trimming too. A second covers the rounding.
+        if let Terms::Stream(terms) = declaration.terms
+            && declaration.created_at == old.declaration.created_at
+            && extent.trimmed_until > old.extent.trimmed_until
+            && kept_secs + 1 < terms.max_age_secs.into()
+        {
+            let text = format!(
+                "the stream {name} is full, and drops messages before their max_age. `emqx_ctl streams update '{name}' --max-bytes SIZE` gives it more room"
+            );
+            let details = json!({"stream": name, "kept_secs": kept_secs, "max_age_secs": terms.max_age_secs});
+            node.alarms().update(&alarm, details, text);
+            self.ends.insert(alarm, Instant::now() + CUT_ALARM);
+        }
     }
 }

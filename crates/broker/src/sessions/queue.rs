@@ -12,10 +12,10 @@ use crate::{Effects, Shard};
 const CLEAN_BYTES_MAX: u64 = 64 << 20;
 
 impl Client {
-    /// The limit of a mailbox that is not replicated, if `max_mqueue_bytes` is `max`.
-    pub(super) fn mailbox_bytes_max(&self, max: u64) -> u64 {
+    /// The limit of a mailbox that is not replicated.
+    pub(super) fn mailbox_bytes_max(&self) -> Option<u64> {
         let is_for_disk = self.zone.session_durability == SessionDurability::Quorum && self.expiry == 0;
-        if is_for_disk { max.min(CLEAN_BYTES_MAX) } else { max }
+        self.zone.mqueue_bytes_in_memory().map(|max| if is_for_disk { max.min(CLEAN_BYTES_MAX) } else { max })
     }
 }
 
@@ -41,8 +41,8 @@ impl Shard {
         if let Some(max) = client.zone.max_mqueue_bytes
             && client.mailbox.bytes() as u64 > max.min(CLEAN_BYTES_MAX)
             && !client.is_replicated()
+            && let Some(max) = client.mailbox_bytes_max()
         {
-            let max = client.mailbox_bytes_max(max);
             // A queue above a lowered limit keeps its size: a new message displaces only the bytes that it needs.
             while let Some(oldest) = self.clients[slot].mailbox.drop_oldest_if_above(max.max(before)) {
                 self.reporter().record_drop(Some(slot), &oldest.view(), DropReason::QueueFull, fx);

@@ -114,7 +114,7 @@ impl RaftOutbox {
         let mut summary = QueueSummary { count, bytes, ..QueueSummary::default() };
         let Some(attachment) = self.attachment(slot).filter(|_| client.is_replicated()) else {
             let count_max = client.zone.max_mqueue_len.unwrap_or(0) as u64;
-            let bytes_max = client.zone.max_mqueue_bytes.map_or(0, |max| client.mailbox_bytes_max(max));
+            let bytes_max = client.mailbox_bytes_max().unwrap_or(0);
             return QueueSummary { count_max, bytes_max, oldest: oldest_queued(client), ..summary };
         };
         let unread = attachment.feed.as_ref().and_then(|feed| feed.unread.front());

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster::earlier;
+use model::abandoned::SizeCap;
 use model::{Destination, Drops, Gauges};
 use mqtt::Now;
 
@@ -34,6 +35,8 @@ pub(crate) struct ShardSessions {
     pub(super) unreported_bytes: BTreeMap<Destination, usize>,
     /// Consumers that may still publish during a shortage, by slot: see [`crate::Shard::allow_publish_in_shortage`].
     pub(super) spared: BTreeMap<u32, ShortageAllowance>,
+    /// The state of [`ShardSessions::choose_abandoned`], and the earliest time of its next count.
+    pub(super) size_cap: (SizeCap, Now),
     /// Serial numbers and slots of the connections, the newest last. Empty unless clients are being evicted.
     pub(super) eviction_order: Vec<(u64, u32)>,
     /// The client ids and checksums of the messages that operators have removed last.
@@ -56,6 +59,7 @@ impl ShardSessions {
             owner_checks: OwnerChecks::default(),
             unreported_bytes: BTreeMap::new(),
             spared: BTreeMap::new(),
+            size_cap: (SizeCap::default(), Now(0)),
             given_up: Default::default(),
             eviction_order: Vec::new(),
         }

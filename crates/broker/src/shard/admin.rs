@@ -7,14 +7,14 @@ use model::access::CachedAnswer;
 use model::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
 use model::routing::routes::{GroupCount, split_shared_filter};
 use model::{
-    ClientIdentity, ClientInfo, ClientListFields, ConnId, ConnectionEndCause, SessionChange, SubscriptionInfo,
+    ClientIdentity, ClientInfo, ClientListFields, ConnId, ConnectionEndCause, Drops, SessionChange, SubscriptionInfo,
 };
 use mqtt::{Now, Reason};
 
 use crate::clients::client::{Client, State};
 use crate::observers::profile::Profile;
 use crate::routing::subscriptions::Subscriptions;
-use crate::{Directory, Effects, Shard};
+use crate::{Directory, Effects, Shard, Victim};
 
 impl Shard {
     /// The cached answers of the access rules for a client; `None`: no such client.
@@ -55,8 +55,20 @@ impl Shard {
         ids.iter().filter(ends).cloned().collect()
     }
 
-    /// Ends a client and its session, as the node is short of memory.
-    pub fn evict(&mut self, client_id: &str, now: Now, fx: &mut impl Effects) {
+    /// Ends clients and their sessions, as the node is short of memory.
+    pub fn evict(&mut self, victim: Victim<'_>, now: Now, fx: &mut impl Effects) {
+        let client_id = match victim {
+            Victim::Client(id) => id,
+            Victim::Abandoned(reserve) => {
+                let mut drops = Drops::default();
+                for slot in self.sessions.choose_abandoned(reserve, now, &self.clients, &self.subscriptions) {
+                    let Some(client) = self.clients.get(slot) else { continue };
+                    model::abandoned::count_end(&mut drops, client.username(), client.mailbox.len() as u64);
+                    self.end_session(slot, SessionChange::Terminated(ConnectionEndCause::Overload.name()), now, fx);
+                }
+                return self.record_external_drops(&drops, fx);
+            }
+        };
         self.stats.overload_clients += 1;
         if let Some(slot) = self.clients.find(client_id).filter(|slot| self.clients[*slot].is_here()) {
             self.reporter().report_session_drops(slot, crate::DropReason::Evicted, fx);

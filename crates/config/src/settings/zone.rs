@@ -66,14 +66,17 @@ settings! {
         retry_interval: Duration = |it| if it.has_value("infinity") { Duration::ZERO } else { read_whole_seconds(it) },
             ["zone.$name.retry_interval": DurationOr["infinity"] = "30s"];
         /// Time that the session of an MQTT 3.1 or 3.1.1 client without clean session outlives its connection. A new value also
-        /// holds for absent clients.
-        session_expiry_interval: Duration = read_whole_seconds, ["zone.$name.session_expiry_interval": Seconds = "2h"];
+        /// holds for absent clients. With `infinity` only a shortage ends sessions, and only those that were never resumed.
+        session_expiry_interval: Duration = |it| if it.has_value("infinity") { Duration::from_secs(u32::MAX.into()) } else { read_whole_seconds(it) },
+            ["zone.$name.session_expiry_interval": DurationOr["infinity"] = "infinity"];
         /// Longest session expiry interval that an MQTT 5.0 client gets. Without this line there is no limit.
         max_session_expiry_interval: Option<Duration> = optional(read_whole_seconds), ["zone.$name.max_session_expiry_interval": Seconds @ NewConnections];
         /// Maximum number of messages in the queue of an absent or slow client; 0 is no limit.
         max_mqueue_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_len": Integer = "0" @ UnlessReplicated];
-        /// Maximum size of the messages in that queue; 0 is no limit.
-        max_mqueue_bytes: Option<u64> = nonzero(bytes), ["zone.$name.max_mqueue_bytes": ByteSize = "1GB" @ UnlessReplicated];
+        /// Maximum size of the messages in that queue; 0 is no limit. With `auto` a replicated queue may occupy a quarter of the
+        /// smallest disk, and one in memory has 1GB.
+        max_mqueue_bytes: Option<u64> = |it| if it.has_value("auto") { Some(AUTO_BYTES) } else { nonzero(bytes)(it) },
+            ["zone.$name.max_mqueue_bytes": ByteSizeOr["auto"] = "auto" @ UnlessReplicated];
         /// Maximum number of QoS 0 messages in the queue of a session with `quorum`; 0 is no limit. The oldest are dropped.
         max_mqueue_qos0_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_qos0_len": Integer = "10000" @ UnlessReplicated];
         /// Reaction of a full queue. `auto` holds its publishers back unless that would starve others, and drops with a `max_mqueue_len`.
@@ -201,6 +204,16 @@ pub(crate) fn rows() -> Vec<Row> {
     [Zone::rows(), IGNORED.to_vec()].concat()
 }
 
+/// The size `auto` of a queue or a stream. The Raft log has this number, which is no limit before machine version 6.
+pub const AUTO_BYTES: u64 = 1 << 48;
+/// The meaning of `auto` for a queue in memory.
+const AUTO_BYTES_IN_MEMORY: u64 = 1 << 30;
+
+/// The meaning of `auto` on a disk of this size. Messages take up to twice their size there, and so a quarter of the disk.
+pub fn queue_room(disk_size: u64) -> u64 {
+    (disk_size / 8).clamp(1, AUTO_BYTES)
+}
+
 /// Zones by name.
 pub type Zones = BTreeMap<String, Arc<Zone>>;
 
@@ -261,6 +274,12 @@ impl Zone {
         }
     }
 
+    /// Returns `max_mqueue_bytes` for a queue in memory.
+    #[inline]
+    pub fn mqueue_bytes_in_memory(&self) -> Option<u64> {
+        self.max_mqueue_bytes.map(|max| if max == AUTO_BYTES { AUTO_BYTES_IN_MEMORY } else { max })
+    }
+
     /// Returns the keep-alive in seconds of an MQTT 5.0 client that has asked for `asked`.
     pub fn granted_keepalive(&self, asked: u16) -> u16 {
         self.server_keepalive.or(self.max_keepalive.filter(|max| asked == 0 || asked > *max)).unwrap_or(asked)
@@ -285,10 +304,11 @@ impl Zone {
 }
 
 impl Default for Zone {
-    /// Returns a zone for tests and simulations. As in EMQ X 4.4 it admits everybody, and has short queues in memory.
+    /// Returns a zone for tests and simulations. As in EMQ X 4.4 it admits everybody, and has short queues in memory for two hours.
     fn default() -> Self {
         const LINES: &str = "allow_anonymous = true\nacl_nomatch = allow\nmqtt.session_durability = memory\n\
-            zone.external.max_mqueue_len = 1000\nzone.external.max_mqueue_bytes = 0\n";
+            zone.external.max_mqueue_len = 1000\nzone.external.max_mqueue_bytes = 0\n\
+            zone.external.session_expiry_interval = 2h\n";
         static EXTERNAL: LazyLock<Zone> =
             LazyLock::new(|| Zone::read_by_name(&Reader::from_values(&Values::parse([("", LINES)])), "external"));
         EXTERNAL.clone()

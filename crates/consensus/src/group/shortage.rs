@@ -147,6 +147,11 @@ impl<M: Machine, T> Group<M, T> {
         (!self.is_guest()).then(|| disk_free.saturating_sub(disk_reserve + self.checkpoints_bytes()))
     }
 
+    /// The size of the smallest disk among the running nodes. Guests count, as they may get a replica at any time.
+    pub fn smallest_disk(&self, now: Now) -> u64 {
+        self.peers.recent_statuses(now.at).filter_map(|it| it.tail.disk_size).fold(self.capacity.disk_size, u64::min)
+    }
+
     pub fn disk_reserve(&self) -> u64 {
         self.capacity.disk_reserve
     }

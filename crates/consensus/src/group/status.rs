@@ -172,6 +172,7 @@ impl<M: Machine, T> Group<M, T> {
                 room: self.room_status(),
                 is_replicant: self.setup.is_replicant,
                 disk_above_reserve: self.own_disk_above_reserve(),
+                disk_size: Some(self.capacity.disk_size),
             },
         }
     }

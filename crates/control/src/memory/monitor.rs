@@ -4,12 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::Pressure;
+use consensus::Capacity;
 
 use super::{MemoryBudget, MemoryUse};
 use crate::Timer;
 
 /// Minimum time between two evictions, because the memory of an evicted client is freed with a short delay.
 const EVICT_PAUSE: Duration = Duration::from_millis(100);
+/// Interval at which the shards look for abandoned sessions while memory is short.
+const ABANDONED_PAUSE: Duration = Duration::from_millis(100);
 /// Interval at which all threads return freed memory to the system while memory is short. Memory that another thread has freed
 /// returns to the allocator of its owner only when the owner collects it.
 const RELEASE_PAUSE: Duration = Duration::from_millis(500);
@@ -45,6 +48,9 @@ pub trait MemoryDriver: Timer {
 
     async fn evict(&self, shard: usize, client: Arc<str>);
 
+    /// Gives each shard a [`broker::Victim::Abandoned`] with its part of the reserve.
+    fn end_abandoned_sessions(&self, reserve: u64);
+
     /// Lets all threads return their freed memory to the system.
     fn release_memory(&self);
 }
@@ -56,7 +62,7 @@ pub async fn monitor_memory(driver: &impl MemoryDriver) {
         tracing::error!(limit, used, "node.max_memory, or the limit of the container, is less than an idle node needs");
         driver.set_memory_alarm(Some((used, limit)));
     }
-    let (mut evicted_at, mut released_at) = (driver.now(), driver.now());
+    let [mut evicted_at, mut released_at, mut searched_at] = [driver.now(); 3];
     let (mut trend, mut is_eviction_useless) = (MemoryTrend::default(), false);
     // The least that all clients have held since the node refuses messages.
     let mut held_least = None;
@@ -71,6 +77,10 @@ pub async fn monitor_memory(driver: &impl MemoryDriver) {
             report_pressure_change(used, limit, before, now, driver);
         }
         let is_arriving = driver.since_session_arrival().is_some_and(|time| time < ARRIVAL_PAUSE);
+        if budget.limits_queues() && !driver.is_starting() && driver.since(searched_at) >= ABANDONED_PAUSE {
+            driver.end_abandoned_sessions(budget.capacity(Capacity::default()).memory_reserve);
+            searched_at = driver.now();
+        }
         held_least = match held_least {
             // The sessions that a start restores or a peer brings are no growth.
             _ if now < Pressure::Refuse || driver.is_starting() || is_arriving => None,

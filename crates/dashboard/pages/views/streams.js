@@ -40,7 +40,7 @@ export function Streams({ parts: [tab, name, tenant] }) {
 function limitFields(kind, old) {
   /** @type {(name: string, label: string, usual: string, rest?: object) => import("../parts/dialog.js").Field} */
   const field = (name, label, usual, rest = {}) => ({ name, label, value: String(old[name] ?? usual), required: true, ...rest });
-  const size = field("max_bytes", t("Maximum size"), "1GB");
+  const size = field("max_bytes", t("Maximum size"), "auto");
   if (kind === "streams") {
     const choices = [
       { value: "drop_oldest", label: t("drop the oldest messages") },
@@ -52,7 +52,7 @@ function limitFields(kind, old) {
   return [
     field("ack_timeout", t("Time for an acknowledgement"), "60s"),
     field("max_deliveries", t("Deliveries of a job"), "5", { type: "number" }),
-    field("max_jobs", t("Maximum number of jobs"), "1000000", { type: "number" }),
+    field("max_jobs", t("Maximum number of jobs"), "0", { type: "number" }),
     size,
     field("allow_clean", t("Workers may have QoS 0 or a clean session"), "false", { type: "checkbox" }),
   ];

@@ -205,11 +205,12 @@ export const descriptions = {
     "一个客户端等待 PUBREL 的 QoS 2 消息上限；0 表示不限。",
   "Time after which a QoS 2 message no longer waits for its PUBREL; 0 is never. A later repetition then arrives twice.":
     "QoS 2 消息等待 PUBREL 的时限；0 表示不限。超时后重发的消息会到达两次。",
-  "Time that the session of an MQTT 3.1 or 3.1.1 client without clean session outlives its connection. A new value also holds for absent clients.":
-    "未设 clean session 的 MQTT 3.1 或 3.1.1 客户端断开后，会话保留的时间。新值对离线的客户端同样生效。",
+  "Time that the session of an MQTT 3.1 or 3.1.1 client without clean session outlives its connection. A new value also holds for absent clients. With `infinity` only a shortage ends sessions, and only those that were never resumed.":
+    "未设 clean session 的 MQTT 3.1 或 3.1.1 客户端断开后，会话保留的时间。新值对离线的客户端同样生效。设为 `infinity` 时，只有资源不足才会结束会话，且仅限从未恢复过的会话。",
   "Maximum number of messages in the queue of an absent or slow client; 0 is no limit.":
     "离线或慢速客户端的队列长度上限；0 表示不限。",
-  "Maximum size of the messages in that queue; 0 is no limit.": "该队列中消息的总大小上限；0 表示不限。",
+  "Maximum size of the messages in that queue; 0 is no limit. With `auto` a replicated queue may occupy a quarter of the smallest disk, and one in memory has 1GB.":
+    "该队列中消息的总大小上限；0 表示不限。设为 `auto` 时，复制的队列最多可占用最小磁盘的四分之一，内存中的队列为 1GB。",
   "Maximum number of QoS 0 messages in the queue of a session with `quorum`; 0 is no limit. The oldest are dropped.":
     "`quorum` 会话的队列中 QoS 0 消息的最大数量；0 表示不限。超出时丢弃最旧的消息。",
   "Reaction of a full queue. `auto` holds its publishers back unless that would starve others, and drops with a `max_mqueue_len`. The other values always drop the oldest message, or never. Only sessions with `quorum` can hold publishers back.":

@@ -190,6 +190,8 @@ export const reports = {
   // Dropped and refused messages.
   "{+text}. Clients: {names}": "{+text}。客户端：{names}",
   "{+text}. Nodes: {names}": "{+text}。节点：{names}",
+  "{+text}. Users: {names}": "{+text}。用户：{names}",
+  "{+text}. Users: {names} and others": "{+text}。用户：{names} 等",
   "{+text}. Clients: {names} and others": "{+text}。客户端：{names} 等",
   "{+text}. Nodes: {names} and others": "{+text}。节点：{names} 等",
   "{n} messages {+how}": "{n} 条消息{+how}",
@@ -204,6 +206,8 @@ export const reports = {
   "dropped, as a subscriber does not accept packets of that size": "被丢弃：订阅者不接受这么大的报文",
   "dropped with a session that force_shutdown_policy has ended": "随 force_shutdown_policy 终止的会话被丢弃",
   "dropped with a session that was evicted, as the node is short of memory": "随因内存不足而驱逐的会话被丢弃",
+  "dropped with sessions that were never resumed, as disk or memory is short. An empty session counts as one":
+    "因磁盘或内存不足，随从未恢复过的会话被丢弃。空会话按一条计",
   "dropped, as the node that was to get them has ended": "被丢弃：目标节点已终止",
   "of QoS 2 dropped with a member of a shared group that may have got them": "（QoS 2）随可能已收到它们的共享组成员被丢弃",
   "dropped from memory, as this node has stopped or changed its cluster": "从内存中丢弃：本节点已停止或更换了集群",

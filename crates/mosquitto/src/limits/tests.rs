@@ -47,7 +47,8 @@ fn each_limit_becomes_a_setting_of_the_node_or_the_zones() {
 #[test]
 fn a_queue_is_never_smaller_than_that_of_mosquitto() {
     let cases = [
-        ("", "1024MB", "-"),
+        ("", "-", "-"),
+        ("max_queued_messages 100", "1024MB", "-"),
         ("max_queued_messages 0", "0", "0"),
         ("max_queued_messages 160000", "10000MB", "160000"),
         ("max_queued_messages 0\nmax_queued_bytes 1073741824", "2048MB", "0"),

@@ -47,6 +47,11 @@ impl MemoryDriver for Node {
         let _ = self.shards[shard].ask(|reply| ClientCommand::Evict { client, reply }).await;
     }
 
+    fn end_abandoned_sessions(&self, reserve: u64) {
+        let reserve = reserve / self.shards.len() as u64;
+        self.shards.iter().for_each(|shard| shard.tell(ShardCommand::EndAbandoned(reserve)));
+    }
+
     fn release_memory(&self) {
         self.shards.iter().for_each(|shard| shard.tell(ShardCommand::ReleaseMemory));
         platform::allocator::release_free_memory();

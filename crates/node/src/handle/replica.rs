@@ -52,6 +52,13 @@ impl Node {
         self.shared.has_raft_log.load(Ordering::Relaxed)
     }
 
+    /// The bytes that a queue or buffer may have by default: see [`config::queue_room`]. The value follows the nodes of the cluster.
+    pub fn queue_room(&self) -> u64 {
+        let known = Some(self.shared.smallest_disk.load(Ordering::Relaxed)).filter(|size| *size < u64::MAX);
+        let own = || Some(platform::host::disk_space(&self.settings().node.data_dir)?.1);
+        config::queue_room(known.or_else(own).unwrap_or(u64::MAX))
+    }
+
     /// Returns whether this node leads the Raft log; `None` while there is no leader, or if the node stops.
     pub async fn is_raft_leader(&self) -> Option<bool> {
         self.ask_replica(ReplicaMessage::IsLeader).await?

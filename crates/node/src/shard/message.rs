@@ -300,6 +300,8 @@ pub enum ShardCommand {
     CountGatewayDrops(usize),
     /// Returns freed memory to the operating system.
     ReleaseMemory,
+    /// See [`broker::Victim::Abandoned`].
+    EndAbandoned(u64),
     /// Frees the shard's spare capacity after a load peak, and returns the freed memory to the operating system.
     Shrink(BufferPoolPolicy),
     /// Appends sink records that were made outside the shards to the Raft log, without a confirmation.

@@ -36,7 +36,7 @@ mod wake_timer;
 mod worker;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use auth::AccessControl;
 use broker::routing::routes::Interest;
@@ -78,6 +78,8 @@ pub struct SharedNodeState {
     pub has_replicated_sessions: Arc<AtomicBool>,
     /// True if a Raft log exists.
     pub has_raft_log: AtomicBool,
+    /// The size of the smallest disk of the cluster; `u64::MAX` until the replica knows one.
+    pub smallest_disk: AtomicU64,
     /// True if the replicated sessions are in twelve groups.
     pub is_divided: AtomicBool,
     /// Users, ACL rules and bans.

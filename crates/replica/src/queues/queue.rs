@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use crate::queues::backlog::Backlog;
 use crate::queues::item::{AFTER_GAP, BufferRecordId, QueueItem};
 use crate::queues::pace::DeliveryRate;
+use crate::queues::room::QueueRoom;
 use crate::request::{AUTO, BacklogSize};
 
 pub(crate) const PACKET_IDS: u64 = 65_535;
@@ -33,6 +34,7 @@ pub fn position_of(id: u16, first: u64) -> u64 {
 pub(crate) struct QueueLimits {
     /// Maximum number of messages in the backlog; 0 means no limit.
     pub count: u64,
+    /// It may have [`config::AUTO_BYTES`], until [`QueueLimits::within`] resolves that.
     pub bytes: u64,
     pub refuses: bool,
     /// See [`crate::request::ConnectionFacts::window`].
@@ -50,6 +52,15 @@ impl QueueLimits {
     /// The limit by count; 0 means no limit.
     pub fn count_max(&self) -> u64 {
         if self.count == u64::from(AUTO) { 0 } else { self.count }
+    }
+
+    #[inline]
+    pub fn within(self, room: QueueRoom) -> QueueLimits {
+        QueueLimits { bytes: room.resolve(self.bytes), ..self }
+    }
+
+    pub fn is_automatic(&self) -> bool {
+        self.bytes >= config::AUTO_BYTES
     }
 
     pub fn are_reached(&self, count: u64, bytes: u64) -> bool {
@@ -361,8 +372,14 @@ impl QueueContents {
 
     /// Drops the oldest messages of a backlog that is above its limits, to make space for `count` new messages with `bytes`.
     /// Messages that were inherited or imported may exceed the limits. Returns the number of dropped messages.
-    pub fn free_capacity(&mut self, count: u64, bytes: u64, mut dropped: impl FnMut(QueueItem)) -> u64 {
-        let QueueContents { backlog, limits, .. } = self;
+    pub fn free_capacity(
+        &mut self,
+        count: u64,
+        bytes: u64,
+        room: QueueRoom,
+        mut dropped: impl FnMut(QueueItem),
+    ) -> u64 {
+        let (backlog, limits) = (&mut self.backlog, self.limits.within(room));
         let most = |limit: u64, now: u64, new| {
             if limit == 0 { u64::MAX } else { limit.max(now.saturating_sub(new)) }
         };
@@ -387,9 +404,9 @@ impl QueueContents {
 
     /// Drops the oldest QoS 0 messages that fill a queue which [holds](QueueLimits::holds). Returns their number.
     #[inline]
-    pub fn shed_qos0(&mut self, mut dropped: impl FnMut(QueueItem)) -> u64 {
+    pub fn shed_qos0(&mut self, room: QueueRoom, mut dropped: impl FnMut(QueueItem)) -> u64 {
         let before = self.backlog.len;
-        while self.backlog.qos0 > 0 && self.limits.holds() && self.limits.are_reached(0, self.bytes()) {
+        while self.backlog.qos0 > 0 && self.limits.holds() && self.limits.within(room).are_reached(0, self.bytes()) {
             self.backlog.drop_qos0(self.backlog.qos0 - 1, self.backlog.qos0 / 8, &mut dropped);
         }
         before - self.backlog.len
@@ -576,7 +593,8 @@ mod tests {
             push(&mut queue, 1, 0, 10);
             assert_eq!(handed(&mut queue, FlowControl::Unlimited), [1, 2, 3]);
             push(&mut queue, 5, 1, 10);
-            assert_eq!([queue.free_capacity(1, 10, drop), queue.free_capacity(4, 40, drop)], [1, 2]);
+            let room = QueueRoom::default();
+            assert_eq!([queue.free_capacity(1, 10, room, drop), queue.free_capacity(4, 40, room, drop)], [1, 2]);
             assert!(queue.iter(0).map(|item| item.position).eq([0, 1, 6, 7]));
         }
     }

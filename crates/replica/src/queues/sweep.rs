@@ -7,6 +7,7 @@ use streams::declaration::Terms;
 
 use crate::declared::Declared;
 use crate::queues::queue::Queue;
+use crate::queues::room::QueueRoom;
 use crate::queues::walk::QueueOwner;
 use crate::request::Extension;
 use crate::sessions::Sessions;
@@ -34,15 +35,15 @@ pub struct QueueMetrics {
 
 impl QueueMetrics {
     /// The queue of a stream has blocks of messages, and wider limits than the stream.
-    fn of_stream(self, own: &Declared) -> QueueMetrics {
+    fn of_stream(self, own: &Declared, room: QueueRoom) -> QueueMetrics {
         let Terms::Stream(terms) = own.declaration.terms else { return self };
         let messages = (self.messages + own.extent.messages).saturating_sub(own.extent.items.count);
-        QueueMetrics { messages, bytes_max: terms.max_bytes, refuses: terms.refuses, ..self }
+        QueueMetrics { messages, bytes_max: room.resolve(terms.max_bytes), refuses: terms.refuses, ..self }
     }
 
-    pub(crate) fn new(name: &str, queue: &Queue) -> QueueMetrics {
+    pub(crate) fn new(name: &str, queue: &Queue, room: QueueRoom) -> QueueMetrics {
         let (messages, bytes, oldest, limits) =
-            (queue.len(), queue.bytes(), oldest_message_time(queue).unwrap_or(0), queue.limits);
+            (queue.len(), queue.bytes(), oldest_message_time(queue).unwrap_or(0), queue.limits.within(room));
         QueueMetrics {
             name: name.trim_start_matches('\0').into(),
             messages,
@@ -67,13 +68,18 @@ pub struct TopQueues {
     pub oldest: Option<QueueMetrics>,
     /// The number of queues whose consumers have yet to learn of a drop, and some of their names.
     pub gaps: (usize, Vec<String>),
+    /// The bytes of the largest queue with the limit `auto`.
+    pub(crate) automatic_bytes: u64,
 }
 
 impl TopQueues {
-    fn add(&mut self, name: &str, queue: &Queue, kept: Option<&Declared>) {
+    fn add(&mut self, name: &str, queue: &Queue, kept: Option<&Declared>, room: QueueRoom) {
         let Some(created) = oldest_message_time(queue) else { return };
+        if queue.limits.is_automatic() {
+            self.automatic_bytes = self.automatic_bytes.max(queue.bytes());
+        }
         if kept.is_none() && self.oldest.as_ref().is_none_or(|other| created < other.oldest) {
-            self.oldest = Some(QueueMetrics::new(name, queue));
+            self.oldest = Some(QueueMetrics::new(name, queue, room));
         }
         if !name.starts_with('\0') && queue.has_gap() {
             self.gaps.0 += 1;
@@ -81,7 +87,8 @@ impl TopQueues {
         }
         let rank = self.largest.partition_point(|other| other.bytes >= queue.bytes());
         if rank < LISTED_MAX {
-            self.largest.insert(rank, kept.into_iter().fold(QueueMetrics::new(name, queue), QueueMetrics::of_stream));
+            let plain = QueueMetrics::new(name, queue, room);
+            self.largest.insert(rank, kept.into_iter().fold(plain, |plain, own| plain.of_stream(own, room)));
             self.largest.truncate(LISTED_MAX);
         }
     }
@@ -120,7 +127,7 @@ impl Sweep {
             };
             // Streams and dead letters wait for nobody, and keep expired messages.
             let kept = owner.slot().and_then(|slot| sessions.declared.by_slot.get(&slot));
-            self.unfinished.add(name, &queue, kept);
+            self.unfinished.add(name, &queue, kept, sessions.counters.room);
             if self.expires && kept.is_none() && queue.backlog.may_have_expired(now.unix) {
                 owner.slot().map_or(Extension::ExpireInGroup(name), Extension::Expire).encode_into(&mut requests);
             }

@@ -192,6 +192,7 @@ impl Replicas {
 
     fn turn_undivided(&mut self, now: Now) -> ReplicasOutput {
         self.growth.update(&self.participants, self.capacity);
+        self.end_abandoned_sessions();
         self.take_censuses(now);
         self.held_filters.update(&mut self.participants, now);
         self.participants[0].set_capacity(self.growth.apply_to(self.capacity));
@@ -210,6 +211,7 @@ impl Replicas {
     fn prepare_subgroups(&mut self, now: Now) -> SessionGroups {
         self.placement.update(self.participants.iter_mut().map(|participant| &mut participant.group), now);
         self.growth.update(&self.participants, self.capacity);
+        self.end_abandoned_sessions();
         self.take_censuses(now);
         self.held_filters.update(&mut self.participants, now);
         self.update_budget(now);

@@ -90,14 +90,15 @@ impl Sessions {
         let declaration = Declaration { created_at: own.declaration.created_at, ..declaration.clone() };
         let (owner, own) = (QueueOwner::Session(slot), Declared { declaration, ..own });
         // The queue leaves the totals for a moment, as its refusal depends on its limits and its filter.
-        self.account_queue_change(&owner, QueueFill::from_queue(&self.table[slot].queue()), QueueFill::default(), 0);
+        let fill = |all: &Sessions| QueueFill::from_queue(&all.table[slot].queue(), all.counters.room);
+        self.account_queue_change(&owner, fill(self), QueueFill::default(), 0);
         self.update_session(slot, |session| (session.facts, session.queue_mut().limits) = (own.encode(), own.limits()));
         self.set_subscription(slot, &former, None);
         if home_of(&id, self.group.is_subgroup()) == self.group {
             let options = Options { qos: 1, ..Options::default() }.pack();
             self.subscribe(slot, Subscription { filter: filter.as_str().into(), options, is_exclusive: false });
         }
-        self.account_queue_change(&owner, QueueFill::default(), QueueFill::from_queue(&self.table[slot].queue()), 0);
+        self.account_queue_change(&owner, QueueFill::default(), fill(self), 0);
         match own.declaration.kind() {
             Kind::Stream => _ = self.trim_stream(slot, own, u64::MAX),
             Kind::Queue => self.change_work_queue(&filter, |_| {}),

@@ -159,7 +159,7 @@ impl Sessions {
     }
 
     fn is_member_queue_full(&self, member: Target) -> bool {
-        QueueFill::from_queue(&self.table[member.session()].queue()).is_full
+        QueueFill::from_queue(&self.table[member.session()].queue(), self.counters.room).is_full
     }
 
     /// True if the member can take another message of its groups within its own limits.

@@ -26,7 +26,7 @@ impl Sessions {
         let largest = holding.iter().map(|(_, size, _)| *size).max().unwrap_or(0);
         for (owner, size, limits) in holding {
             let (reason, kept_bytes) = match self.crowded.get(&owner) {
-                Some(Some(Mark::Full)) => (DropReason::QueueFull, limits.bytes),
+                Some(Some(Mark::Full)) => (DropReason::QueueFull, self.counters.room.resolve(limits.bytes)),
                 _ if is_short && 2 * size >= largest => (DropReason::Shortened, 0),
                 _ => continue,
             };

@@ -9,14 +9,14 @@ use model::timing::replica::SHARD_LAG_MS;
 use model::will_time::ConnectionEnd;
 use mqtt::Epoch;
 
-use super::{ITEM_BYTES, MEMORY_PER_IMAGE, QUEUE_MEMORY_BYTES, Sessions, Timer};
+use super::{ITEM_BYTES, MEMORY_PER_IMAGE, QUEUE_MEMORY_BYTES, Sessions, Timer, subscription_bytes};
 use crate::division::DivisionProgress;
 use crate::image::{ImageLoader, SessionsImage};
 use crate::notice::Notice;
 use crate::queues::queue::PACKET_IDS;
 use crate::request::{Extension, Request, SessionUpdate, WillRequest};
 use crate::run::RequestReader;
-use crate::session::DetachReason;
+use crate::session::{DetachReason, Session};
 
 /// Maximum number of sessions whose will or expiry one Raft log entry triggers. The others follow with later entries.
 const DUE_MAX: usize = 1_000;
@@ -112,6 +112,21 @@ impl Sessions {
         self.timers_run.1 += 1;
         self.timers_run.1 <= DUE_MAX && self.publish_orphaned_will()
     }
+}
+
+impl Session {
+    /// The part of this session in [`Machine::size`].
+    pub(crate) fn size(&self) -> StateSize {
+        let (queue, subscriptions) = (self.queue(), self.subscriptions.iter().map(subscription_bytes).sum::<u64>());
+        state_size(self.snapshot_bytes() + subscriptions, queue.len().min(1), queue.len(), queue.bytes())
+    }
+}
+
+/// `sessions` is their size in a snapshot, without the queues.
+fn state_size(sessions: u64, queues: u64, items: u64, blobs: u64) -> StateSize {
+    let backlog = items * ITEM_BYTES;
+    let memory = MEMORY_PER_IMAGE * sessions + backlog + queues * QUEUE_MEMORY_BYTES;
+    StateSize { image: sessions + backlog, blobs, backlog, memory }
 }
 
 impl Machine for Sessions {
@@ -250,10 +265,8 @@ impl Machine for Sessions {
     }
 
     fn size(&self) -> StateSize {
-        let backlog = self.queued * ITEM_BYTES;
-        let image = self.session_bytes + self.wills.bytes + self.ended.bytes + backlog;
-        let memory = MEMORY_PER_IMAGE * (image - backlog) + backlog + self.used_queues * QUEUE_MEMORY_BYTES;
-        self.delayed.add_to_size(StateSize { image, blobs: self.queued_bytes, backlog, memory })
+        let sessions = self.session_bytes + self.wills.bytes + self.ended.bytes;
+        self.delayed.add_to_size(state_size(sessions, self.used_queues, self.queued, self.queued_bytes))
     }
 
     fn locate_blobs(&self, hint: Option<u32>, sums: BTreeSet<u64>) -> Vec<Blob> {

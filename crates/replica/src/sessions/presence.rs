@@ -78,6 +78,13 @@ impl Sessions {
             return AttachAnswer::NoSession;
         }
         let slot = kept.unwrap_or_else(|| self.begin_session(node, terms, DetachReason::Disconnected));
+        // The two times are equal until the session is resumed, whatever the clocks of the nodes say.
+        if kept.is_none()
+            && self.has_version_6()
+            && let Some(Epoch(at)) = connected_at(terms.facts.0)
+        {
+            (self.table[slot].created_at, self.work.needs_new_version) = (at, true);
+        }
         if self.table[slot].node != node {
             [self.table[slot].node, node]
                 .into_iter()

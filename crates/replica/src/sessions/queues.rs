@@ -16,6 +16,7 @@ use crate::queues::backlog::BlockPool;
 use crate::queues::item::{ArrivingMessage, Delivery, QueueItem};
 use crate::queues::packed::PACKED_LEN_MAX;
 use crate::queues::queue::{FlowControl, Queue, QueueLimits};
+use crate::queues::room::QueueRoom;
 use crate::queues::walk::QueueOwner;
 use crate::request::{BacklogSize, ConnAddress};
 use crate::session::Session;
@@ -84,8 +85,8 @@ pub(super) struct QueueFill {
 }
 
 impl QueueFill {
-    pub fn from_queue(queue: &Queue) -> QueueFill {
-        let (len, bytes, limits) = (queue.len(), queue.bytes(), &queue.limits);
+    pub fn from_queue(queue: &Queue, room: QueueRoom) -> QueueFill {
+        let (len, bytes, limits) = (queue.len(), queue.bytes(), queue.limits.within(room));
         let in_flight = queue.window.len().min(limits.in_flight.into()) as u64;
         let is_full = limits.refuses && limits.are_reached(len - in_flight, bytes);
         let is_crowded = is_full || (limits.bytes > 0 && bytes * 100 / CROWDED_PERCENT >= limits.bytes);
@@ -99,15 +100,16 @@ impl QueueFill {
 fn keep_limits(
     queue: &mut Queue,
     (count, bytes): (u64, u64),
+    room: QueueRoom,
     before: Option<QueueFill>,
     mut report: impl FnMut(QueueItem),
 ) -> u64 {
-    let dropped = queue.free_capacity(count, bytes, &mut report);
+    let dropped = queue.free_capacity(count, bytes, room, &mut report);
     if dropped > 0 && before.is_some() {
         queue.backlog.mark_gap();
     }
     // A search for QoS 0 at each message would be too costly in a queue that stays full.
-    dropped + if count > 0 && before.is_some_and(|it| !it.is_full) { queue.shed_qos0(report) } else { 0 }
+    dropped + if count > 0 && before.is_some_and(|it| !it.is_full) { queue.shed_qos0(room, report) } else { 0 }
 }
 
 impl Sessions {
@@ -117,7 +119,7 @@ impl Sessions {
         let mut reported = self.reports_drops().then(Vec::new);
         let (is_current, limits_qos0, has_version_6, session) =
             (self.supports_extensions(), self.has_version_3(), self.has_version_6(), &mut self.table[slot]);
-        let (is_attached, time) = (session.is_attached(), self.at.time);
+        let (is_attached, time, room) = (session.is_attached(), self.at.time, self.counters.room);
         let flow_of = |queue: &Queue| match (is_attached, is_current) {
             (false, _) => FlowControl::Stopped,
             (true, false) => FlowControl::Unlimited,
@@ -129,7 +131,7 @@ impl Sessions {
         let (address, node, queue_max, queue) =
             (session.conn_address(), session.node, session.rules.queue_max, session.queue_mut());
         let (before, had_backlog, earlier_qos0) =
-            (QueueFill::from_queue(queue), queue.backlog.len > 0, queue.backlog.qos0);
+            (QueueFill::from_queue(queue, room), queue.backlog.len > 0, queue.backlog.qos0);
         let to = match address {
             Some(to) if self.at.own == Some(node) => self.notices.get_mut(usize::from(to.shard)).map(|list| (to, list)),
             Some(to) => self.audience.feed_of(node).map(|feed| (to, &mut feed.deliveries)),
@@ -159,7 +161,7 @@ impl Sessions {
             _ if is_current => {
                 let mut report = |item| reported.iter_mut().for_each(|all| all.push(item));
                 let of_qos0 = if limits_qos0 && count > 0 { queue.limit_qos0(earlier_qos0, &mut report) } else { 0 };
-                of_qos0 + keep_limits(queue, (count, bytes), has_version_6.then_some(before), report)
+                of_qos0 + keep_limits(queue, (count, bytes), room, has_version_6.then_some(before), report)
             }
             0 => 0,
             max => (max..queue.backlog.len).filter_map(|_| queue.backlog.pop()).count() as u64,
@@ -167,7 +169,7 @@ impl Sessions {
         if to.is_some() && (had_backlog || queue.backlog.len > 0) {
             self.backlogs.insert(slot);
         }
-        let (after, is_dense) = (QueueFill::from_queue(queue), 4 * queue.window.len() > queue.window.capacity());
+        let (after, is_dense) = (QueueFill::from_queue(queue, room), 4 * queue.window.len() > queue.window.capacity());
         // A sink buffer's window grows and shrinks with each finished batch. Shrinking it to the exact size would copy it
         // twice each time.
         if flow == FlowControl::Stopped && !(is_dense && session.is_buffer()) {
@@ -184,7 +186,8 @@ impl Sessions {
     /// Changes the work queue of a shared group. Its length limit is that of one member, times the number of members.
     pub(super) fn change_work_queue<R>(&mut self, key: &str, change: impl FnOnce(&mut QueueEditor<'_>) -> R) -> R {
         let (key, mut queue) = self.work_queues.remove_entry(key).unwrap_or_else(|| (key.into(), Queue::default()));
-        let (before, earlier_qos0) = (QueueFill::from_queue(&queue), queue.backlog.qos0);
+        let room = self.counters.room;
+        let (before, earlier_qos0) = (QueueFill::from_queue(&queue, room), queue.backlog.qos0);
         queue.limits = match self.declared.queue(&key) {
             Some((slot, _)) => self.declared.by_slot[&slot].limits(),
             None => self.filters.groups.get(&key).map_or(QueueLimits::default(), |members| {
@@ -213,8 +216,8 @@ impl Sessions {
         let mut report =
             |item| self.trace_items([item], (None, Some(&*key)), QueueStepKind::Dropped(DropReason::QueueFull));
         let of_qos0 = if limits_qos0 { queue.limit_qos0(earlier_qos0, &mut report) } else { 0 };
-        let dropped = of_qos0 + keep_limits(&mut queue, (count, bytes), has_version_6.then_some(before), report);
-        let after = QueueFill::from_queue(&queue);
+        let dropped = of_qos0 + keep_limits(&mut queue, (count, bytes), room, has_version_6.then_some(before), report);
+        let after = QueueFill::from_queue(&queue, room);
         if queue.len() > 0 {
             self.work_queues.insert(Arc::clone(&key), queue);
         }
@@ -289,12 +292,12 @@ impl Sessions {
         match owner {
             QueueOwner::Group(key) => self.change_work_queue(key, |editor| add(editor.queue)),
             QueueOwner::Session(slot) => {
-                let session = &mut self.table[*slot];
+                let (session, room) = (&mut self.table[*slot], self.counters.room);
                 let (limits, queue) = (session.queue_limits(), session.queue_mut());
-                let before = QueueFill::from_queue(queue);
+                let before = QueueFill::from_queue(queue, room);
                 queue.limits = limits;
                 add(queue);
-                let after = QueueFill::from_queue(queue);
+                let after = QueueFill::from_queue(queue, room);
                 if queue.backlog.len > PACKED_LEN_MAX {
                     queue.backlog.dedup_tail_blocks(&mut self.pool);
                 } else if !session.is_attached() {
@@ -355,7 +358,9 @@ impl Sessions {
     /// Gives the filters of the full queues the marks of a new machine version.
     pub(super) fn renew_marks(&mut self) {
         for owner in Vec::from_iter(self.crowded.keys().cloned()) {
-            if let Some(fill) = self.queue_of(&owner).map(|(_, queue)| QueueFill::from_queue(&queue)) {
+            if let Some(fill) =
+                self.queue_of(&owner).map(|(_, queue)| QueueFill::from_queue(&queue, self.counters.room))
+            {
                 self.update_nearly_full_queues(&owner, fill);
             }
         }

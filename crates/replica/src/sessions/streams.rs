@@ -73,7 +73,8 @@ impl Sessions {
     pub(super) fn trim_stream(&mut self, slot: u32, mut own: Declared, bytes_max: u64) -> u64 {
         let Terms::Stream(terms) = own.declaration.terms else { return 0 };
         let (age_max, before, at) = (u64::from(terms.max_age_secs), own.extent.messages, self.at);
-        let bytes_max = if terms.refuses { u64::MAX } else { terms.max_bytes.min(bytes_max) };
+        let bytes_max =
+            if terms.refuses { u64::MAX } else { self.counters.room.resolve(terms.max_bytes).min(bytes_max) };
         let is_old = |item: &QueueItem| {
             age_max > 0
                 && u64::from(item.affinity) + age_max <= at.time / 1_000
@@ -92,6 +93,7 @@ impl Sessions {
             }
         });
         self.update_session(slot, |session| session.facts = own.encode());
+        self.work.needs_new_version |= terms.max_bytes == config::AUTO_BYTES && own.extent.messages < before;
         before - own.extent.messages
     }
 

@@ -13,6 +13,7 @@
 //! Version 5, of release 0.6, adds streams and declared queues (ADR 0155). A leader writes no earlier one (ADR 0161).
 //!
 //! Version 6, of release 0.7, lets a queue with `auto` make room or give way, and marks the message after a drop (ADR 0167).
+//! It gives the size `auto` a value, and dates a new session by its CONNECT (ADR 0168).
 //! Release 0.6 must be able to read its checkpoints, and replays its entries as version 5. So a rule of version 6 sets
 //! `work.needs_new_version` when it changes the outcome.
 
@@ -23,6 +24,7 @@ use super::merge::SessionImport;
 use crate::notice::Notice;
 use crate::queues::item::QueueItem;
 use crate::queues::pace::DeliveryRate;
+use crate::queues::room::QueueRoom;
 use crate::relays::formats;
 use crate::request::{BacklogSize, CheckedMessageBytes, Extension, Recipient, Request};
 use crate::run::RequestReader;
@@ -37,6 +39,9 @@ impl Sessions {
             self.begin_expiry(slot);
         }
         self.forget_all_qos0_since();
+        if !self.has_version_6() && self.counters.room != QueueRoom::default() {
+            self.set_room(|_, _| QueueRoom::default());
+        }
         if !self.has_version_3() {
             self.forget_fingerprints();
             self.counters.are_readers_suspended = false;
@@ -166,6 +171,9 @@ impl Sessions {
                 self.release_to_memory(from, id, attachment, received)
             }
             Extension::Barrier if self.has_version_3() => self.counters.subscribed_in = self.at.index,
+            Extension::QueueRoom(wanted) if self.has_version_6() => {
+                self.set_room(|room, largest| room.towards(wanted, largest))
+            }
             Extension::Displace { topic, bytes, is_short } if self.has_version_6() => {
                 self.displace(topic, bytes, is_short)
             }
@@ -173,6 +181,7 @@ impl Sessions {
             Extension::Abandon(_)
             | Extension::Displace { .. }
             | Extension::GiveWay { .. }
+            | Extension::QueueRoom(_)
             | Extension::Barrier
             | Extension::MissedQos0(_)
             | Extension::Limit { .. }

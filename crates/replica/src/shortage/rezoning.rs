@@ -193,7 +193,8 @@ impl Replica {
         let own = session.rules.expiry;
         let is_from_client = Gateway::from_listener_id(facts.listener)
             .map_or(facts.level == Version::V5.level(), |gateway| gateway.may_need_expiry(own, of_zone));
-        let expiry = if is_from_client || own == 0 || own == HELD_SECS { own } else { of_zone };
+        let least = if own == HELD_SECS { own } else { 0 };
+        let expiry = if is_from_client || own == 0 { own } else { of_zone.max(least) };
         ((queue, expiry) != (session.queue_rules(), own)).then(|| {
             Extension::Limit { id: &session.id, attached_in: session.attached_in, queue, expiry }.encode_into(out)
         })

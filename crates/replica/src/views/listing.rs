@@ -410,7 +410,7 @@ impl Replica {
         ids
     }
 
-    fn propose_for_each(&mut self, ids: &[Arc<str>], change: impl Fn() -> SessionUpdate<'static>) {
+    pub(crate) fn propose_for_each(&mut self, ids: &[Arc<str>], change: impl Fn() -> SessionUpdate<'static>) {
         for some in ids.chunks(ENDS_A_PROPOSAL) {
             let mut requests = Vec::new();
             some.iter().for_each(|id| codec::put(&mut requests, &Request::Absent(id, change())));

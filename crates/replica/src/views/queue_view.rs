@@ -31,7 +31,8 @@ impl Replica {
             summary.count_max = limits.in_flight.into();
         } else {
             (summary.count, summary.bytes) = (summary.count + queue.backlog.len, summary.bytes + queue.backlog.bytes);
-            (summary.count_max, summary.bytes_max) = (limits.count_max(), limits.bytes);
+            (summary.count_max, summary.bytes_max) =
+                (limits.count_max(), self.sessions().counters.room.resolve(limits.bytes));
             first = first.or_else(|| queue.backlog.front());
         }
         summary.first = first.map(|item| Bookmark { id: item_id(&item, &range.queue), ..Bookmark::default() });

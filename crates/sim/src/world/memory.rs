@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::ConnId;
+use broker::{ConnId, Victim};
 use config::MemoryLimit;
 use control::Timer;
 use control::memory::{MemoryBudget, MemoryDriver, MemoryUse, monitor_memory, pauses_publisher};
@@ -129,9 +129,19 @@ impl MemoryDriver for Monitor {
         let evict = move |world: &mut World, host| {
             world.log(|| format!("n{host} evicts {client}"));
             let Some((process, now)) = world.process(host) else { return };
-            process.shard_input(shard, now, |shard, now, fx| shard.evict(&client, now, fx));
+            process.shard_input(shard, now, |shard, now, fx| shard.evict(Victim::Client(&client), now, fx));
         };
         self.handle.call_shard(shard, evict).await;
+    }
+
+    fn end_abandoned_sessions(&self, reserve: u64) {
+        let reserve = reserve / self.shards as u64;
+        for shard in 0..self.shards {
+            self.handle.tell_shard(shard, move |world, host| {
+                let Some((process, now)) = world.process(host) else { return };
+                process.shard_input(shard, now, |shard, now, fx| shard.evict(Victim::Abandoned(reserve), now, fx));
+            });
+        }
     }
 
     /// The simulated memory is free as soon as nothing uses it.

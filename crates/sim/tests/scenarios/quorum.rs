@@ -1,6 +1,7 @@
 //! Stories about sessions on a quorum of disks: `mqtt.session_durability = quorum`. `tests/it/quorum/` has those that need files,
 //! the commands of operators, or other parts of a real node.
 
+mod abandoned;
 mod copies;
 mod crowds;
 mod delayed;

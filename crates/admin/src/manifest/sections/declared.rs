@@ -71,7 +71,7 @@ pub async fn plan(node: &Arc<Node>, declared: Vec<(usize, Declaration)>, plan: &
         if plan.compare(&key, find(&key).map(differing)) {
             let obstacle = overview.obstacle(node).map_or(Ok(()), |why| Err(("", why.to_owned())));
             plan.checked(key.0, index, changes::check(node, &new, &all).and(obstacle));
-            if find(&key).is_some_and(|old| keeps_less(old.terms, new.terms) && has_messages(old)) {
+            if find(&key).is_some_and(|old| keeps_less(node, old, &new) && has_messages(old)) {
                 plan.report
                     .needs_yes
                     .push(format!("{} gets a lower limit, and may lose its oldest messages", title(&new)));
@@ -85,10 +85,10 @@ pub async fn plan(node: &Arc<Node>, declared: Vec<(usize, Declaration)>, plan: &
     writes
 }
 
-fn keeps_less(old: Terms, new: Terms) -> bool {
-    let (Terms::Stream(old), Terms::Stream(new)) = (old, new) else { return false };
-    new.max_age_secs.wrapping_sub(1) < old.max_age_secs.wrapping_sub(1)
-        || (!new.refuses && (old.refuses || new.max_bytes < old.max_bytes))
+fn keeps_less(node: &Node, old: &Declaration, new: &Declaration) -> bool {
+    let is_smaller = changes::bytes_max(node, new) < changes::bytes_max(node, old);
+    let (Terms::Stream(old), Terms::Stream(new)) = (old.terms, new.terms) else { return false };
+    new.max_age_secs.wrapping_sub(1) < old.max_age_secs.wrapping_sub(1) || (!new.refuses && (old.refuses || is_smaller))
 }
 
 impl Writes {

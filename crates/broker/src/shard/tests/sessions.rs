@@ -670,7 +670,7 @@ fn the_client_with_the_most_kept_bytes_is_evicted_first() {
     let greediest: Vec<_> =
         m.shard.directory().top_memory_users(9, |_| 0).0.into_iter().map(|(id, _)| id.to_string()).collect();
     assert_eq!(greediest, ["more", "less"]);
-    m.shard.evict("more", Now(0), &mut m.driver);
+    m.shard.evict(crate::Victim::Client("more"), Now(0), &mut m.driver);
     assert!(m.shard.directory().client("more").is_none() && m.shard.stats().overload_clients == 1);
 }
 

@@ -364,7 +364,7 @@ fn a_busy_member_that_unsubscribes_and_ends_takes_no_message_of_its_group_along(
                 let m = &mut harness.machines[0];
                 match how {
                     "is kicked" => assert!(m.shard.kick("busy0", mqtt::Now(0), &mut m.driver)),
-                    "is evicted" => m.shard.evict("busy0", mqtt::Now(0), &mut m.driver),
+                    "is evicted" => m.shard.evict(crate::Victim::Client("busy0"), mqtt::Now(0), &mut m.driver),
                     "node stops" => m.shard.drain(mqtt::Now(0), &mut m.driver),
                     "moves" => drop(harness.connect(2, "busy0", PERSISTENT)),
                     "starts clean" => drop(harness.connect(2, "busy0", V5)),

@@ -83,6 +83,12 @@ function kinds() {
       todo: t("Mend the workers and resend the jobs, or delete them."),
       more: { view: "streams", title: t("Streams and queues") },
     },
+    stream_cut: {
+      title: t("A stream is full"),
+      text: t("It drops messages before their maximum age."),
+      todo: t("Raise the size of the stream, or lower its maximum age."),
+      more: { view: "streams", title: t("Streams") },
+    },
     stream_gap: {
       title: t("A reader has missed messages"),
       text: t("The stream had dropped them before the reader came."),

@@ -124,6 +124,7 @@ mod tests {
             stores_sessions: false,
             has_replicated_sessions: Arc::default(),
             has_raft_log: false.into(),
+            smallest_disk: u64::MAX.into(),
             is_divided: false.into(),
             disk,
             memory: Arc::new(MemoryGauge::new(MemoryLimit::Off)),

@@ -117,6 +117,7 @@ impl Worker {
             ShardCommand::LogRecords(mut records) => self.shard.log_records(&mut records),
             ShardCommand::LogAllRecords(records, reply) => send_reply(reply, self.append_records_with_receipt(records)),
             ShardCommand::Shrink(pools) => self.shrink(pools, now),
+            ShardCommand::EndAbandoned(reserve) => shard.evict(broker::Victim::Abandoned(reserve), now, fx),
             ShardCommand::ReleaseMemory => self.release_memory(),
         }
     }
@@ -215,7 +216,7 @@ impl Worker {
                 }
             }
             ClientCommand::Evict { client, reply } => {
-                shard.evict(&client, now, fx);
+                shard.evict(broker::Victim::Client(&client), now, fx);
                 send_reply(reply, ());
             }
             ClientCommand::LargestClients { count, reply } => {

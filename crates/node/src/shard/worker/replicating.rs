@@ -183,6 +183,7 @@ impl Worker {
         if let Some(replicas) = host.driver.replicas() {
             self.shared.has_replicated_sessions.store(replicas.has_sessions(), Ordering::Relaxed);
             self.shared.has_raft_log.store(replicas.has_log(), Ordering::Relaxed);
+            self.shared.smallest_disk.store(replicas.smallest_disk(at), Ordering::Relaxed);
             self.shared.is_divided.store(replicas.is_divided(), Ordering::Relaxed);
         }
         host.update_alarms(&self.shared.control, at);

@@ -118,7 +118,7 @@ impl Observation {
     pub fn push(&mut self, topic: &str, payload: &[u8], held: usize, turn: &mut ClientEnvironment<'_>) {
         let zone = turn.fx.zone();
         let (length_max, bytes_max) =
-            (zone.max_mqueue_len.unwrap_or(usize::MAX), zone.max_mqueue_bytes.unwrap_or(u64::MAX));
+            (zone.max_mqueue_len.unwrap_or(usize::MAX), zone.mqueue_bytes_in_memory().unwrap_or(u64::MAX));
         let backlog = self.backlog.get_or_insert_default();
         loop {
             let fits = backlog.queue.is_empty()

@@ -109,3 +109,56 @@ fn the_short_memory_of_one_node_refuses_the_publishers_of_all_until_the_consumer
     nodes.until("messages are taken again", || publisher.try_publish("t", "next", 1) == Reason::Success);
     assert_eq!(client.message().text, "next");
 }
+
+/// A queue may have 20 messages of `large` on a disk of this size.
+const DISK_OF_20: u64 = 32_000_000;
+
+fn automatic(config: &mut Config) {
+    (config.zone.max_mqueue_bytes, config.zone.mqueue_overflow) = (Some(config::AUTO_BYTES), OverflowPolicy::Refuse);
+    config.log_bytes = 1 << 20;
+}
+
+fn taken_until_full(node: &Node, topic: &str) -> usize {
+    let mut publisher = node.client("publisher");
+    (1..200).take_while(|number| publisher.try_publish(topic, &large(*number), 1) == Reason::Success).count()
+}
+
+#[test]
+fn the_automatic_limit_follows_the_smallest_disk_and_outlasts_a_restart() {
+    let nodes = quorum_with(3, automatic);
+    nodes.iter().zip([4, 4, 1]).for_each(|(node, factor)| node.limit_disk(factor * DISK_OF_20));
+    nodes.wait(3_000);
+    absent(&nodes[0], "device", "t", 1);
+    assert_eq!(taken_until_full(&nodes[1], "t"), 20);
+    nodes[2].kill();
+    nodes[1].kill();
+    nodes[1].start();
+    nodes.wait(10_000);
+    assert_eq!(taken_until_full(&nodes[1], "t"), 0);
+    nodes[2].limit_disk(2 * DISK_OF_20);
+    nodes[2].start();
+    nodes.wait(3_000);
+    assert_eq!(taken_until_full(&nodes[1], "t"), 20);
+}
+
+#[test]
+fn a_smaller_node_that_joins_makes_nothing_drop() {
+    let nodes = Cluster::apart_with(2, |config| {
+        automatic(config);
+        (config.zone.mqueue_overflow, config.session_groups) = (OverflowPolicy::DropOldest, 1);
+    });
+    nodes.iter().zip([8, 1]).for_each(|(node, factor)| node.limit_disk(factor * DISK_OF_20));
+    absent(&nodes[0], "device", "t", 1);
+    publish_large(&nodes[0], 1..=30);
+    nodes[1].join(&nodes[0]);
+    nodes.is_healthy();
+    nodes.wait(3_000);
+    publish_large(&nodes[1], 31..=40);
+    let mut client = resumed(&nodes[0], "device");
+    gets_large(&mut client, 1..=40);
+    nodes.until("the queue is empty", || nodes[0].replica().queued == 0);
+    client.close();
+    nodes.wait(3_000);
+    publish_large(&nodes[1], 1..=30);
+    assert!((19..=22).contains(&nodes[0].replica().queued), "{}", nodes[0].replica().queued);
+}

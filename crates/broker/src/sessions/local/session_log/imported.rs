@@ -83,7 +83,8 @@ impl ImportedSession {
     pub(crate) fn to_client(&self, zone: Arc<Zone>, now: Epoch) -> Client {
         let header = SessionHeader {
             stamp: Stamp { time: now.0 << 16, node: 0 },
-            created_at: now.0,
+            // The session may have been resumed, which equal times would deny.
+            created_at: now.0.saturating_sub(1),
             connected_at: now.0,
             disconnected_at: now.0,
             expiry_secs: self.expiry_secs.unwrap_or(u32::MAX),
