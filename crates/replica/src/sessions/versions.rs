@@ -103,13 +103,7 @@ impl Sessions {
             Extension::Expire(slot)
                 if self.table.pages.get(slot).is_some() && !self.declared.by_slot.contains_key(&slot) =>
             {
-                self.report_expired(slot);
-                self.count_expired(|all| {
-                    all.change_queue(slot, |editor| {
-                        editor.queue.backlog.remove_expired(unix);
-                        editor.dedup_all_blocks();
-                    })
-                });
+                self.remove_expired(slot, unix)
             }
             Extension::ExpireInGroup(key) if let Some((letters, _)) = self.declared.queue(key) => {
                 self.expire_jobs(key, letters)
@@ -206,6 +200,16 @@ impl Sessions {
                 self.queue_imported(stored, recipient);
             }
         }
+    }
+
+    fn remove_expired(&mut self, slot: u32, unix: u64) {
+        self.report_expired(slot);
+        self.count_expired(|all| {
+            all.change_queue(slot, |editor| {
+                editor.queue.backlog.remove_expired(unix);
+                editor.dedup_all_blocks();
+            })
+        });
     }
 
     fn count_expired(&mut self, remove: impl FnOnce(&mut Sessions)) {
