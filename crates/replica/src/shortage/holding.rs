@@ -8,10 +8,9 @@ use std::sync::Arc;
 use consensus::{NodeKey, Now, Shortage};
 use model::Options;
 use model::routing::routes::split_shared_filter;
-use model::timing::replica::{ACTIVE_MS, GIVE_WAY_MS, SWEEP_STEP_MS};
+use model::timing::replica::{ACTIVE_MS, GIVE_WAY_MS};
 use streams::declaration::Kind;
 
-use crate::instance::Replica;
 use crate::queues::walk::QueueOwner;
 use crate::request::Extension;
 use crate::sessions::Sessions;
@@ -21,38 +20,9 @@ use crate::shortage::marks::Mark;
 const STEP_TESTS: usize = 1 << 17;
 const SESSION_TESTS: usize = 16;
 
-/// The filters that hold publishers back in any session group of this node, each with the time at which it last did.
-#[derive(Default)]
-pub(crate) struct HeldFilters {
-    seen: BTreeMap<Arc<str>, u64>,
-    next_at: u64,
-}
-
-impl HeldFilters {
-    /// Collects the filters from the participants, and gives all of them to each.
-    pub fn update(&mut self, participants: &mut [Box<Replica>], now: Now) {
-        if now.at < self.next_at {
-            return;
-        }
-        self.next_at = now.at + SWEEP_STEP_MS / 2;
-        let is_hold = |text: &&Arc<str>| &***text < Mark::Taken.prefix();
-        for participant in participants.iter() {
-            let of_upstream = participant.remote.guest.iter().flat_map(|it| it.refusing.iter().take_while(is_hold));
-            for text in participant.sessions().refusing.keys().take_while(is_hold).chain(of_upstream) {
-                if let (Mark::Full | Mark::Stalled, key) = Mark::split(text) {
-                    self.seen.insert(plain(key).into(), now.at);
-                }
-            }
-        }
-        self.seen.retain(|_, at| now.at < *at + ACTIVE_MS);
-        let held: Arc<[Arc<str>]> = self.seen.keys().cloned().collect();
-        participants.iter_mut().for_each(|participant| participant.holds.held = held.clone());
-    }
-}
-
 #[derive(Default)]
 pub(crate) struct HoldWatch {
-    /// See [`HeldFilters`].
+    /// The filters that hold publishers back in any session group of this node.
     pub held: Arc<[Arc<str>]>,
     stalled: BTreeSet<QueueOwner>,
     /// The next attached session of the search, and the marks that it has found so far.
@@ -126,7 +96,8 @@ impl HoldWatch {
     }
 }
 
-fn plain(key: &str) -> &str {
+/// The filter of a subscription, without the name of its shared group.
+pub(crate) fn plain(key: &str) -> &str {
     split_shared_filter(key).map_or(key, |(_, filter)| filter)
 }
 

@@ -63,3 +63,8 @@ impl Holds {
         self.check_at.is_some() && self.publishers.get(&serial).is_some_and(|own| own.is_paused)
     }
 }
+
+/// The memory of a held message.
+pub(super) fn held_bytes(message: &Message) -> usize {
+    size_of::<(PostponedPacket, Message, Now)>() + message.as_bytes().len()
+}
