@@ -126,10 +126,13 @@ fn records_that_a_failed_sync_has_lost_are_written_again() {
     node.client("p").retain("before", "here");
     fs::write(&switch, "").unwrap();
     let lost = unique(2, 20_000);
-    node.client("p").retain("lost", &lost);
+    let mut publisher = node.client("lost");
+    publisher.send_publish("lost", lost.as_bytes(), 1, true, vec![]);
     // Any later write fails too, and raises `disk_write_failed` until the disk works again.
     until("the alarm is raised", || alarms(&node).contains(&"disk_sync_failed".to_owned()));
+    assert!(publisher.packet_within(Duration::from_millis(1)).is_none(), "a failed sync acknowledges nothing");
     fs::remove_file(&switch).unwrap();
+    assert!(publisher.packet_within(Duration::from_secs(120)).is_some());
     let part = &lost.as_bytes()[10_000..10_064];
     until("it is written again", || offsets(&retained_log(&node), part).len() > 1);
     node.client("p").retain("after", "here");
