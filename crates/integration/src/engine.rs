@@ -133,14 +133,9 @@ impl Engine {
     }
 
     pub fn environment(&self) -> Environment {
-<<<<<<< HEAD
         let mut environment = Environment::new(self.node.name(), &self.node.settings().node.data_dir);
-        environment.lacks_log = !self.node.has_raft_log();
         environment.schemas = Arc::clone(&self.memories.schemas.registry());
         environment
-=======
-        Environment::new(self.node.name(), &self.node.settings().node.data_dir)
->>>>>>> 631bf631 (Deliver at least once by default in rules, web hooks and bridges)
     }
 
     /// Replaces all rules and resources, and returns when the shards use them. Unchanged rules and resources keep running. A

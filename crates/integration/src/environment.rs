@@ -73,17 +73,12 @@ pub struct Environment {
 impl Environment {
     pub fn new(node: &str, data_dir: &std::path::Path) -> Environment {
         let name = format!("uploads-{:016x}", u64::from_ne_bytes(platform::random::bytes()));
-<<<<<<< HEAD
         Environment {
             node: node.to_owned(),
-            lacks_log: false,
             data_dir: data_dir.to_owned(),
             schemas: Arc::default(),
             uploads: data_dir.join(name),
         }
-=======
-        Environment { node: node.to_owned(), data_dir: data_dir.to_owned(), uploads: data_dir.join(name) }
->>>>>>> 631bf631 (Deliver at least once by default in rules, web hooks and bridges)
     }
 
     /// Reads the TLS settings from the configuration of a resource.

@@ -144,10 +144,8 @@ impl Forwarder {
 impl Observer for Forwarder {
     fn selector(&self) -> Selector {
         let filters = self.filters.iter().filter_map(|text| Some(ParsedFilter::parse(text, None)?.filter().to_owned()));
-        Selector::new(
-            self.observes.then_some(EventKind::Published).as_slice(),
-            SelectorScope::Topics(filters.collect()),
-        )
+        let scope = SelectorScope::Topics(filters.collect());
+        Selector::new(self.observes.then_some(EventKind::Published).as_slice(), scope.clone()).and_sink(scope)
     }
 
     fn on_event(&mut self, event: &Event<'_>, now: Epoch) {

@@ -89,14 +89,10 @@ impl RunningAction {
         }
         self.execute(run, output).map(|count| self.counters.count(count)).inspect_err(|error| {
             // The result could not be rendered. It is queued anyway, and becomes a dead letter or waits for a fixed action.
-<<<<<<< HEAD
             let keeps = |queue: &&Arc<Queue>| match &self.effect {
                 Ok(CompiledAction::Republish(republish)) => republish.cannot_render(&self.id, run),
-                _ => queue.replicated_buffer().is_some() || (self.fallbacks.is_empty() && self.effect.is_ok()),
+                _ => queue.is_durable() || (self.fallbacks.is_empty() && self.effect.is_ok()),
             };
-=======
-            let keeps = |queue: &&Arc<Queue>| queue.is_durable() || (self.fallbacks.is_empty() && self.effect.is_ok());
->>>>>>> 631bf631 (Deliver at least once by default in rules, web hooks and bridges)
             if let Some(queue) = self.queue.as_ref().filter(keeps) {
                 self.counters.count(RunOutcome::Queued);
                 return output

@@ -94,21 +94,7 @@ fn check_actions(actions: &mut [Action], resources: &[Resource], environment: &E
     Ok(())
 }
 
-<<<<<<< HEAD
-fn check_at_least_once(action: &Action, environment: &Environment) -> Result<(), &'static str> {
-    if action.resource().is_none() {
-        Err("is for actions with a resource")
-    } else if environment.lacks_log {
-        Err("needs the Raft log: mqtt.session_durability = quorum")
-    } else {
-        Ok(())
-    }
-}
-
 /// Checks a resource. It opens no connection.
-=======
-/// Checks a resource, and adds its defaults. It opens no connection.
->>>>>>> 631bf631 (Deliver at least once by default in rules, web hooks and bridges)
 pub fn check_resource(resource: &mut Resource, environment: &Environment) -> Result<(), String> {
     resource.config.check(catalog::resource_type(&resource.type_name)?.fields)?;
     for action in resource.implicit_rule().iter().flat_map(Rule::all_actions) {

@@ -168,15 +168,10 @@ impl RuleBuilder<'_> {
 
     /// Opens the queue for SQL failures. It is opened for `best_effort` too, so dead letters survive a change of mode.
     fn open_failed_sql_queue(&self, rule: &RunningRule) -> Option<Arc<Queue>> {
-<<<<<<< HEAD
         let sends = |action: &&RunningAction| !matches!(action.effect, Ok(CompiledAction::Republish(_)));
         let queues = || rule.all_actions().filter(sends).filter_map(|action| action.queue.as_ref());
-        let bytes_max = queues().map(|queue| queue.options().dead_letter_limit().bytes()).max()?;
-=======
-        let queues = || rule.all_actions().filter_map(|action| action.queue.as_ref());
         let limits = queues().map(|queue| queue.options()).map(|it| it.letter_bytes_max.or(it.bytes_max));
         let letter_bytes_max = limits.max_by_key(|bytes| bytes.unwrap_or(u64::MAX))?;
->>>>>>> 631bf631 (Deliver at least once by default in rules, web hooks and bridges)
         let is_promised = queues().any(|queue| queue.replicated_buffer().is_some());
         let options = QueueOptions {
             storage: if is_promised { Storage::Replicated } else { Storage::Memory },
@@ -219,9 +214,7 @@ impl RuleBuilder<'_> {
                 if fallbacks.is_empty() && (params.is_strict() || had_queue) {
                     let (id, publisher) = (action.id.clone(), self.publisher.clone());
                     let sink = Arc::new(RepublishSink { id, action: republish.clone(), publisher });
-                    let letter_limit =
-                        Some(DeadLetterLimit::KeepNewest(QueueOptions::default().dead_letter_limit().bytes()));
-                    let options = QueueOptions { storage: Storage::Memory, letter_limit, ..QueueOptions::default() };
+                    let options = QueueOptions { keeps_newest_letters: true, ..QueueOptions::default() };
                     queue = Some(Arc::new(self.delivery.open(&name, titled(options), sink)?));
                 }
             }
