@@ -12,7 +12,6 @@ use consensus::{CommitOutlook, MemberState};
 use mqtt::Reason;
 
 use super::{Control, Driver, Effect};
-use crate::Reply;
 use crate::messages::ShardInput;
 use crate::wire_ids::{ACCESS, REQUEST_RECEIPT, RETAINED};
 
@@ -20,6 +19,8 @@ use crate::wire_ids::{ACCESS, REQUEST_RECEIPT, RETAINED};
 const PARTNER_MS: u64 = 50;
 /// Maximum number of requests of peers that wait for this node's disk. Further ones get no answer.
 const OWED_MAX: usize = 10_000;
+
+type Reply = Box<dyn FnOnce(Vec<NodeName>) + Send>;
 
 #[derive(Default)]
 pub(super) struct Receipts {
@@ -36,7 +37,7 @@ pub(super) struct Receipts {
     /// The requests of peers, each with the sync that it waits for.
     owed: Vec<(u64, IncomingRequest)>,
     /// The callers that wait for the rounds of [`ACCESS`] up to a sync, and the time since when.
-    operators: Vec<(u64, u64, Reply<Vec<NodeName>>)>,
+    operators: Vec<(u64, u64, Reply)>,
     /// The peer that has given the last receipt.
     partner: Option<NodeId>,
 }
@@ -83,7 +84,7 @@ impl<D: Driver> Control<D> {
     }
 
     /// Answers with no name once a majority has all earlier records of [`Control::secure_record`], or else with the nodes that lack some.
-    pub fn await_majority(&mut self, reply: Reply<Vec<NodeName>>) {
+    pub fn await_majority(&mut self, reply: Reply) {
         self.fx.receipts.operators.push((self.fx.receipts.begun + 1, self.fx.now().0, reply));
     }
 
@@ -135,8 +136,8 @@ impl<D: Driver> Control<D> {
         rounds.retain_mut(|round| self.advance_round(round, now));
         for (sync, since, reply) in std::mem::take(&mut self.fx.receipts.operators) {
             match rounds.iter().rfind(|round| round.map == ACCESS && round.sync <= sync) {
-                None => drop(reply.send(Vec::new())),
-                Some(round) if self.is_overdue(round, since, now) => drop(reply.send(self.nodes_without(round))),
+                None => reply(Vec::new()),
+                Some(round) if self.is_overdue(round, since, now) => reply(self.nodes_without(round)),
                 Some(_) => self.fx.receipts.operators.push((sync, since, reply)),
             }
         }

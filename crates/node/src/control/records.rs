@@ -37,7 +37,9 @@ impl Control {
                 }
                 self.reply_when_on_disk(reply, syncs);
             }
-            RecordCommand::AwaitMajority(reply) => self.machine.await_majority(reply),
+            RecordCommand::AwaitMajority(reply) => {
+                self.machine.await_majority(Box::new(|names| send_reply(reply, names)))
+            }
             RecordCommand::WriteRegistration { key, value, reply } => {
                 self.machine
                     .input(|node, now, fx| node.write_map_record(REGISTRATIONS, &key, value.as_deref(), now, fx));
