@@ -113,7 +113,7 @@ impl Bridges {
     async fn cover_peers(&self) -> bool {
         let covering = |(name, bridge): (&String, &Bridge)| bridge.covers_peers().then(|| name.clone());
         let (names, node) = (Vec::from_iter(self.all.lock().await.iter().filter_map(covering)), &self.services.node);
-        for name in names.iter().filter(|_| node.phase() == LifecyclePhase::Running) {
+        for name in if node.phase() == LifecyclePhase::Running { &names[..] } else { &[] } {
             let poll = election::poll_peers(node, name).await;
             if let Some(bridge) = self.all.lock().await.get_mut(name) {
                 bridge.cover_peers(&poll).await;

@@ -165,7 +165,7 @@ impl Delivery {
                 let oldest = queue.oldest_own_record(&queue.state.lock());
                 queue.setup().options.subject.is_some() && oldest.is_some_and(|created| created <= began)
             });
-            let left = queues.iter().map(|queue| queue.metrics().queued).sum();
+            let left: u64 = queues.iter().map(|queue| queue.metrics().queued).sum();
             if left < fewest {
                 (fewest, since) = (left, Instant::now());
             }

@@ -40,6 +40,8 @@ const HAND_OVER_AGE_MS: u64 = 1_000;
 pub(super) struct Driver {
     shared: Arc<SharedQueue>,
     setup: Arc<QueueSetup>,
+    /// The size limit at the last tick. Reading it may ask the file system.
+    bytes_max: u64,
     started: Instant,
     effects: Effects,
     attempts: SendAttempts,
@@ -88,6 +90,7 @@ impl Driver {
             peers: shared.setup().node.clone().map(|node| Arc::new(PeerSink::new(node, &shared.name))),
             sends_to_peers: false,
             shared,
+            bytes_max: 0,
             started: Instant::now(),
             effects: Effects::default(),
             attempts: SendAttempts::new(),
@@ -224,6 +227,7 @@ impl Driver {
     }
 
     fn configure(&mut self, state: &mut QueueState, time: Time) {
+        self.bytes_max = self.setup.bytes_max();
         let mut options = self.setup.pipeline_options();
         if self.disk.is_some() {
             options.capacity = Capacity::Window(WINDOW_BYTES);
@@ -313,7 +317,7 @@ impl Driver {
         let count = if self.fetch_at.is_some() { self.setup.options.batch_size.max(1) } else { 1 };
         inbox.bytes_max = self.setup.inbox_max(state.machine.bytes());
         // While the disk fails, the records are in memory.
-        let bytes_max = self.setup.bytes_max().min(if self.disk_fault.is_some() { WINDOW_BYTES } else { u64::MAX });
+        let bytes_max = self.bytes_max.min(if self.disk_fault.is_some() { WINDOW_BYTES } else { u64::MAX });
         let is_full = state.disk_bytes.unwrap_or(state.machine.bytes()) >= bytes_max;
         self.shared.is_full.store(is_full || inbox.bytes >= UNWRITTEN_BYTES_MAX / 2, Ordering::Relaxed);
         inbox.wake_at = (!self.is_disk_job_running()).then_some(count);
@@ -368,11 +372,12 @@ impl Driver {
         if now < *self.tick_at.get_or_insert(now.plus(TICK_MS)) {
             return;
         }
+        self.bytes_max = self.setup.bytes_max();
         let (machine, stats) = (&state.machine, &state.machine.stats);
         let has_records = machine.queued_count() + state.unread > 0;
         let sample = QueueSnapshot {
             bytes: state.disk_bytes.unwrap_or(machine.bytes()),
-            bytes_max: if self.disk.is_some() { self.setup.bytes_max() } else { self.setup.memory_max() },
+            bytes_max: if self.disk.is_some() { self.bytes_max } else { self.setup.memory_max() },
             queued: machine.queued_count() + state.unread,
             oldest_ms: age_ms(machine.oldest_created_at()),
             batch_time: self.setup.options.batch_time,

@@ -123,7 +123,8 @@ impl ActionOutput {
     /// Hands the records to their queues, and waits for those that sync before an acknowledgement.
     pub async fn flush_to_disks(&mut self) {
         self.flush();
-        for (queue, created) in self.awaited.iter().filter(|(queue, _)| queue.syncs_before_ack()) {
+        self.awaited.retain(|(queue, _)| queue.syncs_before_ack());
+        for (queue, created) in &self.awaited {
             queue.wait_for_disk(*created).await;
         }
     }
