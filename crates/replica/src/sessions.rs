@@ -157,7 +157,7 @@ pub struct Sessions {
     used_queues: u64,
     /// The size of a snapshot of the sessions, without their queues.
     session_bytes: u64,
-    /// Queues that are near their limit. Those that refuse their publishers have the mark of their filters.
+    /// Queues that are near their limit. A full one that refuses its publishers has the mark of its filters.
     pub(crate) crowded: BTreeMap<QueueOwner, Option<Mark>>,
     /// The marked filters that the shards know, each with the number of its queues.
     pub(crate) refusing: BTreeMap<Arc<str>, u32>,

@@ -8,7 +8,7 @@
 //! | `notices`, `division` | the input from the replicas; the change from the undivided group to the twelve groups |
 //! | `attach`, `open`, `attachment`, `lease` | a connection gets its session, and hands it back |
 //! | `publish`, `order`, `records`, `admission`, `will_copies` | messages, records and wills on their way into the Raft log |
-//! | `hold_state`, `holding`, `hold_release` | messages that wait for a full queue, or pass it |
+//! | `hold_state`, `holding` | messages that wait for a full queue, or pass it |
 //! | `missed` | messages that may have missed a shared group, as this node lacks subscriptions |
 //! | `qos0` | QoS 0 messages change between the direct path and the Raft log |
 //! | `relay_state`, `relay_pump`, `relay_order` | messages on their way from one session group to another |
@@ -27,7 +27,6 @@ mod enqueue;
 mod feed;
 pub(super) mod fetch;
 mod group_outbox;
-mod hold_release;
 mod hold_state;
 mod holding;
 mod journal_reads;

@@ -113,7 +113,10 @@ impl Shard {
             Ok(message) if self.settings.is_delayed(message.topic) => {
                 self.accept_delayed_publish(slot, conn, ack, &message, now, fx)
             }
-            Ok(message) if qos > QoS::AtMostOnce && !was_held && self.hold_publish(slot, ack, &message, now, fx) => {}
+            Ok(message)
+                if qos > QoS::AtMostOnce
+                    && !was_held
+                    && self.sessions.hold_publish((slot, &mut self.clients), (ack, is_dup), &message, now, fx) => {}
             Ok(message)
                 if qos == QoS::ExactlyOnce
                     && self.refuse_before_dispatch((slot, conn), ack, &message, &mut Targets::default(), fx) => {}

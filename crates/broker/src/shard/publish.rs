@@ -94,12 +94,18 @@ impl Shard {
                 QoS::AtLeastOnce => {
                     self.sessions.may_postpone()
                         && (self.postpone_until_routed(slot, ack, message, targets, now, fx)
-                            || self.hold_publish(slot, ack, message, now, fx))
+                            || self.sessions.hold_publish(
+                                (slot, &mut self.clients),
+                                (ack, published.dup),
+                                message,
+                                now,
+                                fx,
+                            ))
                 }
                 QoS::ExactlyOnce if !self.sessions.may_hold_qos2(slot, &self.clients) => false,
                 QoS::ExactlyOnce => {
                     self.postpone_until_routed(slot, ack, message, targets, now, fx)
-                        || self.hold_publish(slot, ack, message, now, fx)
+                        || self.sessions.hold_publish((slot, &mut self.clients), (ack, published.dup), message, now, fx)
                         || self.refuse_before_dispatch((slot, conn), ack, message, targets, fx)
                 }
             };

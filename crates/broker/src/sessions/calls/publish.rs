@@ -134,6 +134,20 @@ impl ShardSessions {
         }
     }
 
+    /// Returns true if a message of QoS 1 or 2 now waits for a full queue, or behind one that does. MQTT 5.0 can refuse it, and so
+    /// waits only for a moment. A gateway has to answer its own client, and never waits.
+    #[inline]
+    pub(crate) fn hold_publish(
+        &mut self,
+        (slot, clients): (u32, &mut Directory),
+        (ack, is_dup): (AckTicket, bool),
+        message: &MessageRef<'_>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> bool {
+        self.outbox.holds.may_hold && self.outbox.hold((slot, &mut clients[slot]), (ack, is_dup), message, now, fx)
+    }
+
     /// True if the connection with this serial number must not be read, as the Raft log holds it back.
     #[inline]
     pub(crate) fn is_slowed(&self, serial: u64) -> bool {

@@ -9,14 +9,20 @@ use crate::clients::client::State;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::transit::{ArrivingStep, LeavingStep, Transit};
-use crate::{Effects, Shard};
+use crate::{Effects, ReviewResult, Shard};
 
 impl Shard {
     /// Runs the timers that belong to no client of the directory.
     pub(crate) fn expire_session_waits(&mut self, now: Now, fx: &mut impl Effects) {
         self.sessions.dedup.expire(now);
         self.expire_waits(now, fx);
-        self.release_held_publishes(now, fx);
+        while let Some((packet, message)) = self.sessions.outbox.next_released(&self.clients, now) {
+            self.resume_publish(packet, message, ReviewResult::Keep, now, fx);
+            let is_connected = self.clients.conn_with_serial(packet.slot, packet.serial).is_some();
+            if is_connected && !self.sessions.outbox.holds.has_publisher(packet.serial) {
+                self.resume_after_ack(packet.slot, packet.conn, now, fx);
+            }
+        }
         self.advance_switch_back(now, fx);
         self.advance_relays(now, fx);
         self.expire_owner_checks(now, fx);

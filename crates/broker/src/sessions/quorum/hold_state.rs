@@ -45,6 +45,9 @@ pub(in crate::sessions) struct Holds {
     /// The time of the next check while any publisher waits, and the serial number with which it begins.
     pub check_at: Option<Now>,
     pub next: u64,
+    /// The number of publishers that the running check has visited, and whether it has let a message go on.
+    pub checked: usize,
+    pub has_released: bool,
 }
 
 #[derive(Default)]
@@ -57,14 +60,13 @@ pub(super) struct HeldPublisher {
 }
 
 impl Holds {
+    pub fn has_publisher(&self, serial: u64) -> bool {
+        self.publishers.contains_key(&serial)
+    }
+
     /// True if the connection with this serial number must not be read.
     #[inline]
     pub fn pauses(&self, serial: u64) -> bool {
         self.check_at.is_some() && self.publishers.get(&serial).is_some_and(|own| own.is_paused)
     }
-}
-
-/// The memory of a held message.
-pub(super) fn held_bytes(message: &Message) -> usize {
-    size_of::<(PostponedPacket, Message, Now)>() + message.as_bytes().len()
 }

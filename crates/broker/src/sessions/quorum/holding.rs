@@ -4,20 +4,22 @@
 use model::DropReason;
 use model::timing::shard::{HOLD_CHECK_MS, HOLD_MS};
 use mqtt::session::AckTicket;
-use mqtt::{MessageRef, Now, QoS};
+use mqtt::{Message, MessageRef, Now, QoS};
 use replica::SessionGroup;
 use replica::request::{Extension, Publisher};
 use replica::shortage::marks::Mark;
 use smallvec::SmallVec;
 
-use super::hold_state::{MarkedBy, held_bytes};
+use super::hold_state::MarkedBy;
 use super::outbox::RaftOutbox;
-use crate::clients::client::State;
+use crate::clients::client::{Client, State};
 use crate::observers::review::PostponedPacket;
-use crate::{Effects, Shard};
+use crate::{Directory, Effects};
 
 /// Bytes of the held messages of one connection above which it is not read.
 const HELD_BYTES_MAX: usize = 1 << 20;
+/// Maximum number of publishers that one check visits.
+const CHECKED_MAX: usize = 1_024;
 
 impl RaftOutbox {
     /// The mark of the queues with `auto` in a group that have no room for a message to this topic.
@@ -72,34 +74,30 @@ impl RaftOutbox {
     }
 }
 
-impl Shard {
-    /// Returns true if a message of QoS 1 or 2 now waits for a full queue, or behind one that does. MQTT 5.0 can refuse it, and so
-    /// waits only for a moment. A gateway has to answer its own client, and never waits.
+/// The messages that wait.
+impl RaftOutbox {
+    /// See [`crate::sessions::ShardSessions::hold_publish`].
     #[inline(never)]
-    pub(crate) fn hold_publish(
+    pub(in crate::sessions) fn hold(
         &mut self,
-        slot: u32,
-        ack: AckTicket,
+        (slot, client): (u32, &mut Client),
+        (ack, is_dup): (AckTicket, bool),
         message: &MessageRef<'_>,
         now: Now,
         fx: &mut impl Effects,
     ) -> bool {
-        if !self.sessions.outbox.holds.may_hold {
-            return false;
-        }
-        let (client, outbox) = (&mut self.clients[slot], &mut self.sessions.outbox);
         let (serial, is_v5) = (client.serial, client.info.version.is_v5());
-        let until = if is_v5 { outbox.holds.changed_at.plus(HOLD_MS) } else { Now(u64::MAX) };
+        let until = if is_v5 { self.holds.changed_at.plus(HOLD_MS) } else { Now(u64::MAX) };
         let holds = |group: SessionGroup| {
-            outbox.hold_reason(group, message.topic).is_some()
-                || (!is_v5 && outbox[group].has_mark(Mark::Refuses, message.topic))
+            self.hold_reason(group, message.topic).is_some()
+                || (!is_v5 && self[group].has_mark(Mark::Refuses, message.topic))
         };
         let may_wait = now < until && client.info.listener.gateway.is_none();
-        let waits = outbox.holds.publishers.contains_key(&serial) || (may_wait && outbox.groups().iter().any(holds));
+        let waits = self.holds.publishers.contains_key(&serial) || (may_wait && self.groups().iter().any(holds));
         let (true, State::Connected { conn, session }) = (waits, &mut client.state) else { return false };
         // The session may be stored or handed off meanwhile. A resent PUBLISH must then count as new.
         session.forget_publish(ack);
-        let (own, is_dup) = (outbox.holds.publishers.entry(serial).or_default(), self.source.is_dup);
+        let own = self.holds.publishers.entry(serial).or_default();
         // Some clients repeat an unanswered PUBLISH on the same connection.
         if is_dup && own.messages.iter().any(|(earlier, ..)| earlier.ack.packet_id() == ack.packet_id()) {
             return true;
@@ -112,7 +110,64 @@ impl Shard {
         if own.is_paused {
             fx.pause(*conn);
         }
-        outbox.holds.check_at.get_or_insert(now.plus(HOLD_CHECK_MS));
+        self.holds.check_at.get_or_insert(now.plus(HOLD_CHECK_MS));
         true
     }
+
+    /// Takes the next message that may go on, while a check is due. The check ends with `None`.
+    #[inline]
+    pub(in crate::sessions) fn next_released(
+        &mut self,
+        clients: &Directory,
+        now: Now,
+    ) -> Option<(PostponedPacket, Message)> {
+        self.holds.check_at.filter(|at| *at <= now)?;
+        self.continue_check(clients, now)
+    }
+
+    #[inline(never)]
+    fn continue_check(&mut self, clients: &Directory, now: Now) -> Option<(PostponedPacket, Message)> {
+        while self.holds.checked < CHECKED_MAX && (!self.holds.has_released || self.log_has_capacity()) {
+            let next = self.holds.publishers.range(self.holds.next..).next().map(|(serial, _)| *serial);
+            self.holds.next = next.unwrap_or(0);
+            let Some(serial) = next else { break };
+            if let Some(released) = self.take_released(serial, clients, now) {
+                self.holds.has_released = true;
+                return Some(released);
+            }
+            (self.holds.next, self.holds.checked) = (serial + 1, self.holds.checked + 1);
+        }
+        let holds = &mut self.holds;
+        // A publisher that has used up the capacity does not begin the next check.
+        holds.next += u64::from(holds.checked < CHECKED_MAX && holds.next > 0);
+        let pause_ms = if std::mem::take(&mut holds.has_released) { 1 } else { HOLD_CHECK_MS };
+        (holds.checked, holds.check_at) = (0, (!holds.publishers.is_empty()).then_some(now.plus(pause_ms)));
+        self.update_may_postpone();
+        None
+    }
+
+    /// Takes the oldest message of a publisher if it may go on. Forgets the messages of a connection that has ended.
+    fn take_released(&mut self, serial: u64, clients: &Directory, now: Now) -> Option<(PostponedPacket, Message)> {
+        let (packet, message, until) = self.holds.publishers.get(&serial)?.messages.front()?;
+        let client = clients.get(packet.slot).filter(|client| client.serial == serial);
+        let Some(State::Connected { session, .. }) = client.map(|client| &client.state) else {
+            self.holds.publishers.remove(&serial);
+            return None;
+        };
+        let is_refused = now < *until && self.refusal_reason(self.groups(), message.view().topic).is_some();
+        if is_refused || session.has_many_pending_acks() || self.is_slowed(serial) || !self.log_has_capacity() {
+            return None;
+        }
+        let own = self.holds.publishers.get_mut(&serial)?;
+        let (packet, message, _) = own.messages.pop_front()?;
+        own.bytes -= held_bytes(&message);
+        if own.messages.is_empty() {
+            self.holds.publishers.remove(&serial);
+        }
+        Some((packet, message))
+    }
+}
+
+fn held_bytes(message: &Message) -> usize {
+    size_of::<(PostponedPacket, Message, Now)>() + message.as_bytes().len()
 }
