@@ -82,6 +82,10 @@ impl Retained {
         Retained { rules, ..Retained::default() }
     }
 
+    pub fn rules(&self) -> &Retainer {
+        &self.rules
+    }
+
     /// Replaces the settings. A new expiry interval also applies to the messages that are already retained.
     pub fn set_rules(&mut self, rules: Retainer) {
         let before = std::mem::replace(&mut self.rules, rules);
