@@ -1,9 +1,9 @@
 //! The defaults of definitions. A definition has only the parameters that its user gave, and answers add the others (ADR 0171).
 
-use crate::catalog;
 use crate::definition::{Action, Resource, Rule, SharedAction, for_each_action_mut};
 use crate::form::{Field, Params, STRICT};
 use crate::sinks::{http, sql};
+use crate::{catalog, former};
 
 /// A definition with parameters.
 pub trait HasParams {
@@ -52,6 +52,10 @@ impl Action {
         let mut shown = self.params.clone();
         shown.add_defaults(action_fields(&self.name).iter().filter(|field| !field.is_advanced));
         let resource = resources.iter().find(|resource| Some(&*resource.id) == self.resource());
+        if let (Ok(kind), Some(resource)) = (catalog::action_type(&self.name), resource) {
+            let is_promised = former::apply_legacy_params(kind, &self.params, &resource.config).0.is_at_least_once();
+            shown.0.entry("delivery").or_insert(if is_promised { "at_least_once" } else { "best_effort" }.into());
+        }
         if let Some(resource) = resource.filter(|_| self.name == http::DATA_TO_WEBSERVER.name) {
             http::former::remove_overriding_defaults(&mut shown, &self.params, &resource.config);
         }
@@ -71,6 +75,11 @@ impl Resource {
 impl Params {
     /// Removes the defaults that a request only repeats from the answer `shown`.
     pub fn remove_shown_defaults(&mut self, stored: &Params, shown: &Params) {
+        let (delivery, is_promised) = (self.0.get("delivery").cloned(), self.is_at_least_once());
         self.0.retain(|name, value| stored.0.contains_key(name) || shown.0.get(name) != Some(&*value));
+        // Other parameters of the request may have changed the default of this one.
+        if is_promised && !self.is_at_least_once() {
+            self.0.extend(delivery.map(|word| ("delivery".to_owned(), word)));
+        }
     }
 }

@@ -135,6 +135,7 @@ fn only_given_parameters_are_stored_also_if_an_answer_is_sent_back() {
         [&rule["actions"][0]["params"]["method"], &resource["config"]["verify"]],
         [&json!("POST"), &json!(true)]
     );
+    assert_eq!(rule["actions"][0]["params"]["delivery"], "at_least_once");
     resource["config"]["pool_size"] = 2.into();
     data(&node, "PUT resources/web", resource);
     data(&node, "PUT rules/r", rule);
