@@ -96,6 +96,7 @@ impl PreparedNode {
             has_replicated_sessions: Arc::default(),
             has_raft_log: false.into(),
             is_divided: is_divided.into(),
+            smallest_disk: u64::MAX.into(),
             disk: disk.disk(),
             access_control,
             registrations: registrations.shared_registrations(),
