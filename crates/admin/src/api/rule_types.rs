@@ -158,7 +158,13 @@ fn field_form((field, order): (&Field, usize)) -> (&'static str, Value) {
     form["required"] = field.is_required.into();
     form["title"] = json!(to_translations(field.title));
     form["description"] = json!(to_translations(field.description));
-    if let Some(default) = field.default_value() {
+    // These defaults depend on other parameters, or on the disks.
+    let usual = match field.name {
+        "delivery" => Some("at_least_once"),
+        "max_buffer_bytes" | "max_total_bytes" => Some(""),
+        _ => None,
+    };
+    if let Some(default) = field.default_value().or(usual.map(Value::from)) {
         form["default"] = default;
     }
     if field.is_advanced {

@@ -178,7 +178,7 @@ function DeliveryField({ name, param, value, onChange }) {
       <div class="fields">
         ${promises.map(
           ([word, title, text]) => html`<label class="promise">
-            <input type="radio" name=${name} value=${word} checked=${(value || "at_least_once") === word} onChange=${() => onChange(word)} />
+            <input type="radio" name=${name} value=${word} checked=${value === word} onChange=${() => onChange(word)} />
             <strong>${title}</strong><small>${reported(text)}</small>
           </label>`,
         )}
