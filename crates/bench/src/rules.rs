@@ -70,10 +70,12 @@ fn to_web_server() -> Option<(&'static str, Value)> {
 fn cpu(options: &Options) -> Fallible<()> {
     let nginx = Nginx::start(&options.dir)?;
     let republish = json!({"name": "republish", "params": {"target_topic": "out/${clientid}", "target_qos": 1}});
+    let alert =
+        json!({"name": "republish", "params": {"target_topic": "out", "target_qos": 1, "payload_tmpl": "${t}"}});
     let start = |rule, filter| Case::start(options, &nginx, rule, filter);
     let mut cases = [
         ("no rule, one subscriber", start(None, Some("in/+"))?),
-        ("WHERE is false (goal 0.9)", start(Some((FILTERING, republish.clone())), Some("in/+"))?),
+        ("WHERE is false (goal 0.9)", start(Some((FILTERING, alert)), Some("in/+"))?),
         ("republish (goal 0.7)", start(Some((PASSING, republish)), Some("out/+"))?),
         ("data_to_webserver (goal 0.35)", start(to_web_server(), None)?),
     ];
