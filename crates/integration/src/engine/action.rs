@@ -103,6 +103,11 @@ impl RunningAction {
         })
     }
 
+    /// The buffer in front of the action's resource. The queue of `republish` has only dead letters.
+    pub fn sink_queue(&self) -> Option<&Arc<Queue>> {
+        self.queue.as_ref().filter(|_| !matches!(self.effect, Ok(CompiledAction::Republish(_))))
+    }
+
     /// The reason for back-pressure, if the message that caused this result must wait for the buffer of the action.
     pub fn backpressure(&self, run: &ActionInput<'_>, of: BackpressureLookup<'_>) -> Option<DropReason> {
         let queue = self.queue.as_ref().filter(|queue| self.is_enabled && queue.may_apply_backpressure(of))?;

@@ -168,8 +168,7 @@ impl RuleBuilder<'_> {
 
     /// Opens the queue for SQL failures. It is opened for `best_effort` too, so dead letters survive a change of mode.
     fn open_failed_sql_queue(&self, rule: &RunningRule) -> Option<Arc<Queue>> {
-        let sends = |action: &&RunningAction| !matches!(action.effect, Ok(CompiledAction::Republish(_)));
-        let queues = || rule.all_actions().filter(sends).filter_map(|action| action.queue.as_ref());
+        let queues = || rule.all_actions().filter_map(RunningAction::sink_queue);
         let limits = queues().map(|queue| queue.options()).map(|it| it.letter_bytes_max.or(it.bytes_max));
         let letter_bytes_max = limits.max_by_key(|bytes| bytes.unwrap_or(u64::MAX))?;
         let is_promised = queues().any(|queue| queue.replicated_buffer().is_some());
