@@ -159,7 +159,7 @@ impl Delivery {
     /// Waits while a hand-over of the earlier records of rules makes progress. Returns false if a durable buffer still has some.
     pub async fn wait_until_handed_over(&self) -> bool {
         let (began, mut fewest, mut since) = (Clock::epoch(), u64::MAX, Instant::now());
-        while self.0.node.as_ref().is_some_and(|node| node.has_peers()) {
+        loop {
             let mut queues = self.0.queues.lock().clone();
             queues.retain(|queue| {
                 let oldest = queue.oldest_own_record(&queue.state.lock());
@@ -174,7 +174,6 @@ impl Delivery {
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        true
     }
 
     /// Takes a part of a batch that a peer hands over.

@@ -26,7 +26,10 @@ fn posting(node: &Node, id: &str, mut params: Value) -> Arc<Receiver> {
 }
 
 fn publish(node: &Node, count: u32) {
-    assert!(node.client("device").publish_burst("t", 1..=count).iter().all(|code| *code < 0x80));
+    let mut device = node.client("device");
+    for first in (1..=count).step_by(50) {
+        assert!(device.publish_burst("t", first..=count.min(first + 49)).iter().all(|code| *code < 0x80));
+    }
 }
 
 /// Lets the server return. The first copies of the numbers up to `count` have to arrive in order.

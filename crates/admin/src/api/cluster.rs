@@ -209,7 +209,8 @@ async fn leave(admin: &Admin, _: Request) -> Result<Answer> {
     let node = &admin.node;
     let former = node.cluster_id().await;
     let _hand_over = admin.integration.delivery.begin_hand_over();
-    if !admin.integration.delivery.wait_until_handed_over().await {
+    let is_member = node.has_peers() || !node.cluster_status().await.stopped_nodes.is_empty();
+    if is_member && !admin.integration.delivery.wait_until_handed_over().await {
         let text =
             "no other node has taken over the waiting records of the rules: see `emqx_ctl buffers list`, and try again";
         return Err(Refusal::new(Code::Unknown, "busy", text));

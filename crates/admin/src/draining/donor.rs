@@ -180,7 +180,7 @@ impl Donor {
             );
             if self.node.phase() == LifecyclePhase::Running {
                 let load = self.measure_load().await;
-                if load.sessions() == 0 && self.hand_over.lock().is_some() {
+                if load.sessions() == 0 && self.node.has_peers() && self.hand_over.lock().is_some() {
                     self.delivery.wait_until_handed_over().await;
                 }
                 self.update_drain_task(|duty| duty.as_mut().map(|duty| duty.advance_evacuation(load)));

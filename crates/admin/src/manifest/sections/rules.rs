@@ -339,7 +339,7 @@ fn shrinking_buffers(earlier: &Rule, rule: &Rule) -> Vec<Buffer> {
         let params = action.params.complete(&action_fields(&action.name)).unwrap_or_default();
         let (ttl, has_fallbacks) = (params.duration("request_ttl"), !action.fallbacks.is_empty());
         let ttl = if ttl.is_zero() && !has_fallbacks { std::time::Duration::MAX } else { ttl };
-        let is_on_disk = params.is_at_least_once() || params.text("buffer_mode") == "disk";
+        let is_on_disk = params.text("buffer_mode") == "disk";
         let default = if is_on_disk { u64::MAX } else { integration::delivery::MEMORY_BYTES_DEFAULT };
         (Some(params.bytes("max_buffer_bytes")).filter(|bytes| *bytes > 0).unwrap_or(default), ttl)
     };
