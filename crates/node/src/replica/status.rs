@@ -217,7 +217,7 @@ impl ReplicaHost {
             let message = format!(
                 "The {what} of {} is nearly full. So the largest queues lose their oldest messages or refuse new ones (mqueue_overflow), \
                  and if that is not enough, this node refuses all messages for persistent sessions. Clients can still take theirs. \
-                 Make room there, or end the sessions with the longest queues",
+                 Make room there, or end the sessions with the longest queues: flockmq sessions end --bytes SIZE --yes",
                 view.node_name(node)
             );
             (name, Some(message))
