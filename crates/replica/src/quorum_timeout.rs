@@ -38,6 +38,10 @@ impl QuorumWaitPolicy {
         self.outlook == CommitOutlook::Alone
     }
 
+    pub fn lacks_quorum(&self) -> bool {
+        self.outlook == CommitOutlook::NoQuorum
+    }
+
     pub fn reaches_quorum(&self) -> bool {
         self.outlook == CommitOutlook::Reachable
     }

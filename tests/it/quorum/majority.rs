@@ -49,6 +49,10 @@ fn without_a_majority_a_change_acts_on_its_node_and_its_command_fails() {
     assert!(users.ok().contains("bob") && !users.ok().contains("leaver"), "{users:?}");
     node.ctl(&["banned", "list"]).has("intruder");
     assert_eq!(node.client("p").publish_with("setpoint", "25", 1, true, vec![]), 0x97);
+    until("an alarm says so", || has_alarm(node, "sessions_no_quorum"));
+    let body = r#"{"topic": "by/api", "payload": "25", "qos": 1, "retain": true}"#;
+    assert_eq!(send(node, API, "admin:public", "POST /api/v4/mqtt/publish", body).json()["message"], "busy");
+    assert!(!node.retained().contains(&"by/api".to_owned()));
     node.client("p").publish("no quorum needed", "x", 1);
 
     nodes[0].start();

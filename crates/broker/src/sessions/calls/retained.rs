@@ -38,6 +38,13 @@ impl ShardSessions {
         if is_awaited { self.wait_in(&all.zone(""), fx) } else { RetainedWait::Write }
     }
 
+    /// True if a feature cannot publish a retained message now. Each attempt would reach the subscribers, and then fail.
+    pub(crate) fn refuses_own_retained(&self, it: &MessageRef<'_>, all: &Settings, fx: &impl Effects) -> bool {
+        let lacks_quorum = || self.outbox.groups().iter().all(|at| self.outbox[at].quorum_timeout.lacks_quorum());
+        let waits = it.retain && it.qos > QoS::AtMostOnce && all.retains && lacks_quorum();
+        waits && matches!(self.wait_in(&all.zone(""), fx), RetainedWait::Receipt(_))
+    }
+
     /// True if a retained message needs a second disk, and cannot get there.
     pub(crate) fn is_too_large_to_retain(&self, by: &Client, message: &MessageRef<'_>, fx: &impl Effects) -> bool {
         message.payload.len() > PAYLOAD_BYTES_MAX && matches!(self.wait_in(&by.zone, fx), RetainedWait::Receipt(_))

@@ -43,6 +43,9 @@ impl Shard {
         if self.settings.is_delayed(topic) {
             return self.sessions.refuses_delayed(None, &message.view(), &self.clients, &self.settings);
         }
+        if self.sessions.refuses_own_retained(&message.view(), &self.settings, fx) {
+            return true;
+        }
         let refuses = |groups| outbox.refusal_reason(groups, topic).is_some();
         refuses(outbox.groups()) && refuses(self.sessions.outbox.groups_keeping(message, &self.subscriptions, fx))
     }
