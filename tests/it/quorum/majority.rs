@@ -9,6 +9,7 @@ use crate::http_api::{API, DASHBOARD, exchange_with, send};
 #[test]
 fn without_a_majority_a_change_acts_on_its_node_and_its_command_fails() {
     let mut nodes = quorum_with(3, |node| node.set("mqtt.session_quorum_wait", "1s"));
+    nodes[2].ctl(&["conf", "set", "dashboard.api_v5", "on"]).ok();
     nodes[2].ctl(&["users", "add", "leaver", "secret"]).ok();
     nodes[0].kill();
     nodes[2].ctl(&["users", "add", "ann", "secret"]).ok();

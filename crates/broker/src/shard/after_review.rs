@@ -27,7 +27,8 @@ impl Shard {
         match postponed.packet {
             Some(packet) if self.clients.connection_awaiting_review(&postponed).is_some() => {
                 let message = postponed.message;
-                let routes = packet.ack.qos2_packet_id().and_then(|_| self.sessions.routes_awaited_by(packet.slot, now, fx));
+                let routes =
+                    packet.ack.qos2_packet_id().and_then(|_| self.sessions.routes_awaited_by(packet.slot, now, fx));
                 let quorum = self.sessions.awaited_group(&self.clients[packet.slot], &message.view(), fx);
                 match routes.or(quorum.map(|_| SessionGroups::NONE)) {
                     Some(awaited) => self.publish_when_routed(

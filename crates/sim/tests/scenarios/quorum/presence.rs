@@ -368,6 +368,13 @@ fn a_device_that_dies_behind_a_split_is_offline_although_old_frames_arrive() {
     death_behind_a_split(Cluster::heal);
 }
 
+/// The node that is cut off retains only QoS 0.
+fn announce_without_a_quorum(nodes: &Cluster, device: &mut Client) {
+    device.retain_at_most_once("state", "online");
+    device.ping();
+    assert_eq!(watcher(&nodes[2], "state").message().text, "online");
+}
+
 fn death_behind_a_split(heal: fn(&Cluster)) {
     for (expiry, delay, is_noticed) in (0..8).map(|bits| ((bits & 1) * 600, (bits >> 1 & 1) * 3, bits & 4 != 0)) {
         let nodes = Cluster::new(3);
@@ -376,7 +383,7 @@ fn death_behind_a_split(heal: fn(&Cluster)) {
         nodes.wait(1_000);
         nodes.cut(&[2]);
         nodes.wait(SETTLE_MS);
-        device.retain("state", "online");
+        announce_without_a_quorum(&nodes, &mut device);
         let _silent = (!is_noticed).then_some(device);
         nodes.wait(1_000);
         heal(&nodes);
@@ -512,7 +519,7 @@ fn a_device_that_dies_behind_a_split_is_offline_although_its_will_delay_outlasts
     let mut device = nodes[2].connect("device").expiry(600).will_delay(20).retained_will("state", "offline").open();
     nodes.cut(&[2]);
     nodes.wait(8_000);
-    device.retain("state", "online");
+    announce_without_a_quorum(&nodes, &mut device);
     nodes.heal();
     all_show(&nodes, "offline", "");
 }

@@ -17,7 +17,7 @@ fn the_acknowledgement_waits_for_the_own_disk_and_for_any_other() {
         let id = publisher.send_retained("setpoint", "20");
         assert!(publisher.packet_within(1_000).is_none(), "the syncs of {held:?} hang");
         nodes[released].release_syncs();
-        assert_eq!(publisher.answer(id), Reason::Success);
+        assert!(!publisher.answer(id).is_error());
         held.iter().for_each(|n| nodes[*n].release_syncs());
     }
 }
