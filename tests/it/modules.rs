@@ -83,7 +83,7 @@ fn retained_delayed_and_presence_messages_follow_their_switches() {
 fn a_retained_message_is_stored_or_refused() {
     let mut node = Node::new();
     node.set("mqtt.max_packet_size", "10MB");
-    node.set("retainer.max_retained_messages", "1000");
+    configure(&node, "emqx_retainer", "retainer.max_retained_messages = 1000");
     node.start();
     let (mut client, large) = (node.client("c"), "n".repeat(2_000_000));
     ["old", large.as_str()].into_iter().for_each(|payload| client.retain("firmware", payload));
@@ -108,7 +108,7 @@ fn a_retained_message_is_stored_or_refused() {
 #[test]
 fn publishers_that_race_for_the_last_retained_topics_are_stored_or_refused() {
     let mut node = Node::new();
-    node.set("retainer.max_retained_messages", "200");
+    configure(&node, "emqx_retainer", "retainer.max_retained_messages = 200");
     node.start();
     let mut clients = Vec::from_iter((0..8).map(|n| node.client(&n.to_string())));
     let fill = |n: usize, client: &mut crate::client::Client| {

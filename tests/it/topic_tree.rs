@@ -234,7 +234,7 @@ fn huge_topics_hide_no_others() {
     let (api, mut client) = (Api(node, ADMIN), node.client("c"));
     let long = ["a", "b"].map(|name| format!("t/{name}{}", "x".repeat(65_300)));
     let watch = api.watch("t/#");
-    for huge in [&long[..], &[format!("t/c{}", "\u{1}".repeat(50_000))][..]] {
+    for huge in [&long[..], &[format!("t/c{}", "\"".repeat(65_000))][..]] {
         huge.iter().for_each(|topic| client.retain(topic, "v"));
         client.retain("t/good", "v");
         until("the watch shows it", || items(&api.get(&watch)["topics"]).any(|it| it["topic"] == "t/good"));

@@ -43,9 +43,9 @@ fn malformed_delays_and_messages_without_capacity_are_refused() {
         harness.publish(p, topic, "x", 1);
         assert_eq!(harness.got(p), ["PUBACK 9 TOPIC_NAME_INVALID"], "{topic}");
     }
-    // Before 5.0 a PUBACK has no reason code.
+    // Before 5.0 a PUBACK has no reason code, so it would pass for an acceptance.
     harness.publish(old, "$delayed/x/t", "x", 1);
-    assert_eq!(harness.got(old), ["PUBACK 9 SUCCESS"]);
+    assert!(harness.got(old).is_empty() && harness.closed(old).is_some());
     for answer in ["PUBACK 9 SUCCESS", "PUBACK 9 QUOTA_EXCEEDED"] {
         harness.machines[0].driver.delayed_max = 1;
         harness.publish(p, "$delayed/2/t", "x", 1);
