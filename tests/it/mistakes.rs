@@ -152,7 +152,8 @@ fn a_viewer_sees_no_secret_in_a_list_of_parameters_or_headers() {
     let receiver = crate::rules::receiver::Receiver::start();
     receiver.answer_with(400);
     let config = json!({"url": format!("{}/?token=hidden-2", receiver.url)});
-    let params = json!({"$resource": "web", "path": "in?apikey=hidden-3", "rows": [{"key": "Authorization", "value": "hidden-4"}]});
+    let params = json!({"$resource": "web", "strict_values": false, "path": "in?apikey=hidden-3",
+        "rows": [{"key": "Authorization", "value": "hidden-4"}]});
     let actions = json!([{"name": "data_to_webserver", "params": params}]);
     for (request, body) in [
         ("POST users", json!({"username": "wall", "password": "screen-1", "role": "viewer"})),

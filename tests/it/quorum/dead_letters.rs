@@ -136,7 +136,7 @@ fn a_message_on_which_the_sql_fails_outlives_a_crash_and_runs_the_corrected_rule
 fn a_message_on_which_the_sql_fails_is_shown_with_its_topic_and_all_its_bytes() {
     let node = &patient(1)[0];
     posting(node, 200, json!({}));
-    set_statement(node, "SELECT payload.n FROM \"dev/+\"", json!({}));
+    set_statement(node, "SELECT clientid, payload.n FROM \"dev/+\"", json!({}));
     let mut client = node.client("device");
     client.send_publish("dev/7", b"\xff\xfe\x00", 0, false, vec![]);
     becomes(json!(["base64://4A"]), || column(&get(node, "rules/r/dead_letters"), "payload"));
@@ -147,7 +147,7 @@ fn a_message_on_which_the_sql_fails_is_shown_with_its_topic_and_all_its_bytes() 
 fn of_failed_sql_the_newest_messages_stay_and_go_with_their_rule() {
     let node = &patient(1)[0];
     posting(node, 200, json!({}));
-    set_statement(node, "SELECT payload.n FROM \"t\"", json!({"max_dead_letter_bytes": "35KB"}));
+    set_statement(node, "SELECT clientid, payload.n FROM \"t\"", json!({"max_dead_letter_bytes": "35KB"}));
     let (mut client, payload) = (node.client("device"), |number: u32| format!("{number:x>10000}"));
     (1..=10).for_each(|number| client.publish("t", &payload(number), 1));
     becomes(json!([10, 9, 8].map(payload)), || column(&get(node, "rules/r/dead_letters"), "payload"));
@@ -160,7 +160,7 @@ fn of_failed_sql_the_newest_messages_stay_and_go_with_their_rule() {
 fn without_a_quorum_a_message_on_which_the_sql_fails_is_not_acknowledged() {
     let mut nodes = quorum_with(2, |node| node.set("mqtt.session_quorum_wait", "1s"));
     posting(&nodes[0], 200, json!({}));
-    set_statement(&nodes[0], "SELECT payload.n FROM \"t\"", json!({}));
+    set_statement(&nodes[0], "SELECT clientid, payload.n FROM \"t\"", json!({}));
     let mut client = nodes[0].client("device");
     nodes[1].kill();
     assert_eq!(client.publish_with("t", "no JSON", 1, false, vec![]), 0x97);
