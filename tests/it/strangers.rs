@@ -136,7 +136,7 @@ fn the_session_of_a_refused_device_outlasts_its_expiry() {
     let node = shipped();
     let device = |id| Connect::new(node.mqtt(), id).level(Level::V311).keep();
     let has_session = |id: &str| node.ctl(&["clients", "list"]).ok().contains(id);
-    node.ctl(&["conf", "set", "allow_anonymous", "true"]).ok();
+    node.ctl(&["conf", "set", "allow_anonymous=true", "zone.external.session_expiry_interval=2h"]).ok();
     node.ctl(&["users", "add", "ann", "secret"]).ok();
     for connect in [device("anonymous"), device("no-rule").login("ann", "secret"), device("absent")] {
         let mut client = connect.open();
