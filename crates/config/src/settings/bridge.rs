@@ -23,9 +23,8 @@ settings! {
         /// `on`: the bridge stays with any address that works. `off`: it returns to `address` as soon as that port is
         /// open again.
         is_round_robin: bool = flag, ["bridge.mqtt.$name.round_robin": Flag = "off"];
-        /// With `one`, an elected node holds the connection for the whole cluster, and the others send their messages
-        /// through it. Each node needs the same settings of the bridge. `auto` is `one` for a bridge with `at_least_once` that
-        /// subscribes or has a client id, unless that id or its state topic has `${node}`.
+        /// With `one`, an elected node holds the connection for the whole cluster. Each node needs the same settings. `auto` is `one`
+        /// for a bridge with `at_least_once` that subscribes or has a client id, unless that id or its state topic has `${node}`.
         has_one_connection: Option<bool> = choice_converter([None, Some(false), Some(true)]),
             ["bridge.mqtt.$name.connections": OneOf["auto", "each_node", "one"] = "auto"];
         /// With `connections = one`: a new node connects only after it has joined a cluster, or after `emqx_ctl bridges

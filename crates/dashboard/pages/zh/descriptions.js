@@ -774,8 +774,8 @@ export const descriptions = {
     "其他地址，以逗号分隔。连接失败时桥接依次尝试这些地址。",
   "`on`: the bridge stays with any address that works. `off`: it returns to `address` as soon as that port is open again.":
     "`on`：桥接保持使用任一可用的地址。`off`：`address` 的端口恢复后立即切回。",
-  "With `one`, an elected node holds the connection for the whole cluster, and the others send their messages through it. Each node needs the same settings of the bridge. `auto` is `one` for a bridge with `at_least_once` that subscribes or has a client id, unless that id or its state topic has `${node}`.":
-    "为 `one` 时，由选出的一个节点为整个集群保持连接，其他节点通过它发送消息。每个节点都需要相同的桥接设置。对于使用 `at_least_once` 且有订阅或客户端 ID 的桥接，`auto` 即 `one`，除非该 ID 或其状态主题含有 `${node}`。",
+  "With `one`, an elected node holds the connection for the whole cluster. Each node needs the same settings. `auto` is `one` for a bridge with `at_least_once` that subscribes or has a client id, unless that id or its state topic has `${node}`.":
+    "为 `one` 时，由选出的一个节点为整个集群保持连接。每个节点都需要相同的设置。对于使用 `at_least_once` 且有订阅或客户端 ID 的桥接，`auto` 即 `one`，除非该 ID 或其状态主题含有 `${node}`。",
   "With `connections = one`: a new node connects only after it has joined a cluster, or after `emqx_ctl bridges start`. So it cannot take the session of the cluster that it is about to join.":
     "配合 `connections = one`：新节点仅在加入集群或执行 `emqx_ctl bridges start` 之后才连接，因此不会抢占其即将加入的集群的会话。",
   "Connects without `bridge_mode` if the other broker refuses that mode.": "对端拒绝 `bridge_mode` 时，改为不使用该模式连接。",
