@@ -183,7 +183,7 @@ fn a_queue_gives_way_after_an_hour_until_its_consumer_acknowledges() {
         node.start().is_ready();
         let mut publisher = node.client("sensor");
         send(&mut publisher, "t", FULL + 2..=30);
-        assert_eq!(take(&mut consumer(node, "forgotten"), 21..=30), [21]);
+        assert_eq!(take(&mut consumer(node, "forgotten"), 31 - FULL..=30), [31 - FULL]);
         nodes.wait(1_000);
         send(&mut publisher, "t", 1..=FULL);
         assert_eq!(publisher.try_publish("t", "x", 1), Reason::QuotaExceeded);
