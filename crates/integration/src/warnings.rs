@@ -19,7 +19,7 @@ use crate::former::{self, ParamSupport};
 use crate::sinks::http;
 pub use mistakes::{refuse_resource_mistakes, refuse_rule_mistakes};
 pub(crate) use names::shorten_name;
-pub use names::unknown_name_warning;
+pub use names::{MISSPELT, unknown_name_warning};
 
 /// Maximum number of warnings for one rule or resource.
 const WARNINGS_MAX: usize = 30;

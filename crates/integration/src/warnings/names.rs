@@ -1,7 +1,7 @@
 //! Suggests the known name that a user probably meant by an unknown name.
 
 /// The words between an unknown name and a known one that is similar.
-pub(super) const MISSPELT: &str = "is unknown, and has no effect; did you mean";
+pub const MISSPELT: &str = "is unknown, and has no effect; did you mean";
 /// Longer names are cut off in a warning.
 const NAME_CHARACTERS_MAX: usize = 80;
 

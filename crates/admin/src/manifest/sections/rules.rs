@@ -80,6 +80,12 @@ impl<'a> Planner<'a> {
         earlier.unwrap_or(self.now)
     }
 
+    /// Only the cluster knows whether its definition has a mistake already. Without it, only a misspelt parameter is refused.
+    fn judge(&self, outcome: Result<(), String>) -> Result<(), String> {
+        outcome
+            .or_else(|why| if self.dialect.is_some() || why.contains(warnings::MISSPELT) { Err(why) } else { Ok(()) })
+    }
+
     fn add_resource(&mut self, entry: &ResourceEntry, plan: &mut Plan) -> Result<(), Mistake> {
         let (key, earlier) =
             (EntryKey::named(Section::Resources, &entry.id), self.before.resources.by_id.get(&entry.id));
@@ -123,7 +129,7 @@ impl<'a> Planner<'a> {
             names
         });
         if plan.compare(&key, changed) {
-            warnings::refuse_resource_mistakes(&resource, earlier).map_err(in_config)?;
+            self.judge(warnings::refuse_resource_mistakes(&resource, earlier)).map_err(in_config)?;
             warnings::for_resource(&resource).iter().for_each(|it| plan.warn(format!("resource {}: {it}", entry.id)));
             self.draft.put(resource.clone()).map_err(|why| ("id", why))?;
             self.writes.resources.push(resource);
@@ -190,7 +196,7 @@ impl<'a> Planner<'a> {
         }
         if plan.compare(&key, earlier.map(|earlier| changed_fields(earlier, &rule))) {
             let place = |why: String| (if why.starts_with("line ") { "rawsql" } else { "actions" }, why);
-            warnings::refuse_rule_mistakes(&rule, earlier, &resources, self.environment).map_err(place)?;
+            self.judge(warnings::refuse_rule_mistakes(&rule, earlier, &resources, self.environment)).map_err(place)?;
             found.iter().for_each(|warning| plan.warn(format!("rule {}: {warning}", entry.id)));
             self.draft.put_rule_with_its_actions(rule.clone()).map_err(|why| ("id", why))?;
             if let Some(earlier) = earlier {

@@ -41,6 +41,7 @@ impl SqlDatabase for Fake {
 
 fn record<T: SqlDatabase>(sql: &str, payload: &str) -> Vec<u8> {
     let params: Params = serde_json::from_value(json!({"sql": sql})).unwrap();
+    let params = params.complete([&super::INSERT_NULL]).unwrap();
     let encoder = compile::<T>(&params, &params, &Environment::new("n", &std::env::temp_dir())).unwrap();
     let mut data = Vec::new();
     encoder
