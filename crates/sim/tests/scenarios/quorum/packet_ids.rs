@@ -139,7 +139,9 @@ fn a_message_that_a_full_queue_refuses_reaches_the_others_only_with_its_last_att
     let connect = || nodes[0].connect("source").version(Version::V311).keep().open();
     let mut old = connect();
     let id = old.send_publish("t", "2", 2);
-    old.ended();
+    assert_eq!(old.packet_within(5_000), None, "its answer waits");
+    drop(old);
+    assert_eq!(device(&nodes[0], "refused").try_publish("t", "2", 2), Reason::QuotaExceeded);
     nodes[0].client("full").close();
     connect().begin_exchange(id, true, "t", "2");
     assert_eq!(relays::drain(&mut subscribers), ["2", "2"], "each gets it once");
