@@ -375,6 +375,8 @@ mod tests {
         let regard = ReceiverInfo { replica: ReplicaId(5), applied: 6, consent: StopConsent::Heard };
         assert_eq!((status.machine_version, status.lacks_memory(), status.regard), (4, true, Some(regard)));
         assert_eq!((status.sync_ms, status.settled, tail.is_replicant), (Some(3), Some(50), true));
-        assert_eq!(codec::encode(&Frame::Status(status, tail)), bytes);
+        // The size of the disk follows, where earlier releases overlook it.
+        assert_eq!(tail.disk_size, None);
+        assert_eq!(codec::encode(&Frame::Status(status, tail)), [&bytes[..], &[0]].concat());
     }
 }
