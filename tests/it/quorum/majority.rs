@@ -21,7 +21,9 @@ fn without_a_majority_a_change_acts_on_its_node_and_its_command_fails() {
         let said = node.flockmq(words);
         assert_eq!(said.has("no majority").has(&nodes[0].name).has(&nodes[1].name).code, 1, "{said:?}");
     };
-    let login = send(node, DASHBOARD, "", "POST /api/v5/login", r#"{"username": "admin", "password": "public"}"#);
+    let stream = std::net::TcpStream::connect(("127.0.0.1", node.port(DASHBOARD))).unwrap();
+    let account = r#"{"username": "admin", "password": "public"}"#;
+    let login = exchange_with(stream, "Content-Type: application/json", "POST /api/v5/login", account);
     let token = format!("Authorization: Bearer {}", login.json()["token"].as_str().unwrap());
     std::thread::scope(|scope| {
         scope.spawn(|| fails(&["users", "del", "leaver"]));
