@@ -52,6 +52,8 @@ pub fn explain_end_in_memory(run: &Run<'_>, n: usize, since: u64) -> Option<Quot
         };
         first_of([
             (is_hit(if is_local { &own.wiped } else { &own.lost }), allowed::SESSION_ENDS),
+            // The others give up the sessions of a removed node before that node hears of its removal.
+            (own.is_removed && visits.is_recent(run.world.now), allowed::SESSION_ENDS),
             (
                 own.departing.ends().any(|at| {
                     at >= since && (!is_local || own.wiped.during(at, at + 100)) && visits.is_recent(at) && is_alone(at)
