@@ -6,7 +6,7 @@ use std::io::Read;
 use std::path::Path;
 
 use config::Settings;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 
 const FILE_BYTES_MIN: usize = 32;

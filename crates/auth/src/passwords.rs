@@ -7,8 +7,7 @@ mod go_auth;
 mod long_salt;
 pub mod scheme;
 
-use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
-use argon2::{Algorithm, Argon2, Params, Version};
+use argon2::{Algorithm, Argon2, Params, PasswordHash, PasswordHasher, PasswordVerifier, Version};
 pub use config::DigestAlgorithm as LegacyHash;
 use config::{HashScheme, SaltPosition, UserHash};
 
@@ -132,8 +131,7 @@ pub fn hash(password: &[u8]) -> Option<String> {
     if password.len() > PASSWORD_BYTES_MAX {
         return None;
     }
-    let salt = SaltString::encode_b64(&platform::random::bytes::<16>()).ok()?;
-    Some(hasher().hash_password(password, &salt).ok()?.to_string())
+    Some(hasher().hash_password_with_salt(password, &platform::random::bytes::<16>()).ok()?.to_string())
 }
 
 /// True if the hash was made from this password. No password matches a hash in an unknown format.

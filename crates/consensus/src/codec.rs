@@ -2,6 +2,8 @@
 //! order of fields and variants is part of the format, and new variants go to the end.
 
 use bytes::Bytes;
+use std::convert::Infallible;
+
 use postcard::ser_flavors::Flavor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -33,15 +35,17 @@ struct VecAppender<'a>(&'a mut Vec<u8>);
 
 impl Flavor for VecAppender<'_> {
     type Output = ();
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
     #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.0.push(byte);
         Ok(())
     }
 
     #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         match bytes {
             // Most numbers are encoded in one byte, which is not worth a call of `extend_from_slice`.
             [byte] => self.0.push(*byte),
@@ -50,7 +54,7 @@ impl Flavor for VecAppender<'_> {
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<()> {
+    fn finalize(self) -> Result<(), Infallible> {
         Ok(())
     }
 }

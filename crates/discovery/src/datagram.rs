@@ -8,7 +8,7 @@
 //! that recorded answers cannot be replayed. Without a cookie the HMAC is a mere checksum, and a name gets no right by it.
 
 use cluster::NodeName;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
 const MAGIC: [u8; 5] = *b"FMQD\x01";
@@ -110,7 +110,7 @@ fn split_length_prefixed(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 fn hmac(cookie: &[u8], signed: &[u8]) -> Hmac<Sha256> {
-    let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(cookie).expect("HMAC takes keys of any length");
+    let mut mac = Hmac::<Sha256>::new_from_slice(cookie).expect("HMAC takes keys of any length");
     mac.update(b"flockmq discovery 1 ");
     mac.update(signed);
     mac

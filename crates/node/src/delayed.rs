@@ -98,7 +98,7 @@ impl DelayedStore {
     /// copy. Returns `false` if the store is full.
     pub fn write(self: &Arc<Self>, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, then: Callback) -> bool {
         let one_more = |count| (count < self.messages_max.load(Ordering::Relaxed)).then_some(count + 1);
-        if self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_err() {
+        if self.count.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_err() {
             return false;
         }
         self.tenants.change(message, 1);
@@ -211,7 +211,7 @@ impl DelayedStore {
     fn decrease_count(&self, count: u64) {
         // Saturate at 0: a wipe may remove messages that are being published, and then both subtract them.
         let fewer = |before: u64| Some(before.saturating_sub(count));
-        let _ = self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fewer);
+        let _ = self.count.try_update(Ordering::Relaxed, Ordering::Relaxed, fewer);
     }
 
     fn write_change(&self, change: Change, then: Option<Callback>) {

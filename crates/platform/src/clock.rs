@@ -62,7 +62,7 @@ impl Clock {
         let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
         let fraction = u64::from(since.subsec_nanos() % 1_000_000) * 65_536 / 1_000_000;
         let wall = (since.as_millis() as u64) << 16 | fraction;
-        let before = self.last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(wall.max(last + 1)));
+        let before = self.last.try_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(wall.max(last + 1)));
         let last = before.unwrap_or_default();
         Stamp { time: wall.max(last + 1), node: self.node.load(Ordering::Relaxed) }
     }

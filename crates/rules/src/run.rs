@@ -55,7 +55,7 @@ struct Evaluator<'r, 'a, 'h> {
     rule_id: &'r str,
     host: &'h mut dyn Host,
     budget: Budget,
-    slots: SmallVec<[Value<'r>; 8]>,
+    slots: SmallVec<Value<'r>, 8>,
 }
 
 impl<'r> Evaluator<'r, '_, '_> {
@@ -287,7 +287,7 @@ impl<'r> Evaluator<'r, '_, '_> {
 
     #[inline(never)]
     fn call(&mut self, function: &Function, arguments: &'r [Expr], pattern: Option<&Pattern>) -> EvalResult<'r> {
-        let mut values = SmallVec::<[Value; 6]>::new();
+        let mut values = SmallVec::<Value, 6>::new();
         for argument in arguments {
             values.push(self.eval_expr(argument)?);
         }

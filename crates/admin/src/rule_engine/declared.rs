@@ -345,7 +345,7 @@ impl Pass<'_> {
         prepare: impl FnOnce(&mut T, &Draft, u64) -> Result<(), String>,
     ) {
         let key = format!("{}/{}", T::KIND.0, definition.id());
-        let digest = format!("{:.32x}", Sha256::digest(json!(definition).to_string()));
+        let digest = auth::passwords::hex(&Sha256::digest(json!(definition).to_string())[..16]);
         if self.digests.contains_key(&key) {
             return self.unstored.push(format!("{key}: two definitions have this id"));
         }

@@ -196,7 +196,8 @@ fn repair_action_ids(rule: &mut Rule) {
     let mut taken = BTreeSet::new();
     for_each_action_mut(&mut rule.actions, &mut |action| {
         if !is_valid_action_id(&action.id) || taken.contains(&action.id) {
-            action.id = format!("{}_{:.16x}", action.name, Sha256::digest(format!("{} {}", taken.len(), rule.id)));
+            let digest = Sha256::digest(format!("{} {}", taken.len(), rule.id));
+            action.id = format!("{}_{}", action.name, auth::passwords::hex(&digest[..8]));
         }
         taken.insert(action.id.clone());
     });

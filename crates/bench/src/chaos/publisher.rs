@@ -60,7 +60,7 @@ impl Publisher {
     /// Returns whether one more message may be published, and counts it if it is a large one.
     fn take_turn(&self, run: &Run) -> bool {
         self.next.publisher != BULK
-            || run.bulk_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+            || run.bulk_left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
     }
 
     fn free_packet_id(&mut self) -> u16 {

@@ -122,7 +122,7 @@ impl Selection {
         kind: EventKind,
         client: Option<ClientIdentity<'_>>,
         message: Option<&MessageRef<'_>>,
-    ) -> SmallVec<[usize; 8]> {
+    ) -> SmallVec<usize, 8> {
         let mut found = SmallVec::new();
         self.for_each_match(client, message, |entry| {
             found.extend((entry.kinds & event_kind_bit(kind) != 0).then_some(entry.observer))

@@ -128,7 +128,7 @@ impl Subscriptions {
                 }
             }
         });
-        let (mut last, mut for_qos0) = (None, SmallVec::<[Destination; 8]>::new());
+        let (mut last, mut for_qos0) = (None, SmallVec::<Destination, 8>::new());
         interest.matches(topic, |filter, share| match share.group {
             _ if share.destination == self.destination => {}
             None if share.destination.is_log() => {

@@ -149,7 +149,7 @@ impl Shard {
             let all = routes
                 .targets
                 .destinations_for(|| self.sessions.skips_qos0_routes(message, false, &self.subscriptions));
-            let siblings: SmallVec<[Destination; 8]> =
+            let siblings: SmallVec<Destination, 8> =
                 all.iter().copied().filter(|destination| !destination.is_peer()).collect();
             self.forward_burst(&burst, (first, message), &siblings, fx);
         }

@@ -213,7 +213,7 @@ impl Shard {
             );
         }
         let logs = if message.qos == QoS::AtMostOnce && !head.is_ordered { logs.with_qos0 } else { logs.plain };
-        let with_absent: SmallVec<[Destination; 8]>;
+        let with_absent: SmallVec<Destination, 8>;
         let destinations = if absent.is_empty() || (message.qos == QoS::AtMostOnce && !head.is_ordered) {
             destinations
         } else {
@@ -248,7 +248,7 @@ impl Shard {
     }
 
     /// The other destinations to which a message of this topic may be sent.
-    pub fn destinations_of(&mut self, topic: &str, fx: &impl Effects) -> SmallVec<[Destination; 8]> {
+    pub fn destinations_of(&mut self, topic: &str, fx: &impl Effects) -> SmallVec<Destination, 8> {
         let mut routes = self.targets.relayed.take().unwrap_or_default();
         self.targets.look_up_targets(&mut routes.targets, topic, &self.subscriptions, fx);
         let Targets { destinations, groups, .. } = &routes.targets;

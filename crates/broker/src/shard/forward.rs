@@ -71,7 +71,7 @@ impl Shard {
         }
         let publication = frame.head.publication;
         self.publications.record_arrival(publication, fx.epoch().0 / 1000);
-        let mut siblings: SmallVec<[Destination; 8]> = SmallVec::new();
+        let mut siblings: SmallVec<Destination, 8> = SmallVec::new();
         if frame.head.reach == FrameRecipients::Everyone {
             let mut routes = self.targets.relayed.take().unwrap_or_default();
             self.targets.look_up_targets(&mut routes.targets, message.topic, &self.subscriptions, fx);

@@ -34,7 +34,7 @@ impl Shard {
             && message.qos > QoS::AtMostOnce
             && !PassStep(step.0.saturating_sub(1)).includes_absent();
         let others = self.subscriptions.groups.group(number)?.members_after(denied.session(), connected_first);
-        let others: SmallVec<[Target; 16]> = others.collect();
+        let others: SmallVec<Target, 16> = others.collect();
         // A random start spreads the messages evenly over the members that may receive them.
         let (earlier, later) = others.split_at(self.rng.below(others.len().max(1) as u64) as usize);
         let reader = later.iter().chain(earlier).copied().find(|other| !self.acl().denies_member(*other, message, fx));
@@ -69,7 +69,7 @@ impl Shard {
         match candidate.own {
             Some(own) => self.deliver_to_member(own, pick, &head, message, &mut cache, fx),
             None => {
-                let picks = RemotePicks::from_elem((candidate.destination, 0, pick), 1);
+                let picks = RemotePicks::from([(candidate.destination, 0, pick)]);
                 self.send_frames((message, &mut cache), head, &[], &[group], &picks, fx);
             }
         }
@@ -80,7 +80,7 @@ impl Shard {
     /// Then each session group tries the members that these counts lack. A second round follows if the first was too short.
     fn next_destination(&self, group: &GroupTargets, first: PassStep) -> Option<(CandidateDestination, PassStep, u32)> {
         let can_try = |it: &CandidateDestination| !it.is_absent;
-        let mut all: SmallVec<[_; 8]> = group.eligible_destinations().filter(|(it, _)| can_try(it)).collect();
+        let mut all: SmallVec<_, 8> = group.eligible_destinations().filter(|(it, _)| can_try(it)).collect();
         all.sort_by_key(|(it, _)| it.destination.is_log());
         let absent = group.destinations_of_absent().filter(|(it, _)| can_try(it)).collect();
         let lists = [all, absent];

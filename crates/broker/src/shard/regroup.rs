@@ -46,7 +46,7 @@ impl Shard {
                 self.deliver_to_member(own, pick, &head, &view, &mut cache, fx);
             }
             None => {
-                let picks = RemotePicks::from_elem((candidate.destination, 0, pick), 1);
+                let picks = RemotePicks::from([(candidate.destination, 0, pick)]);
                 self.send_frames((&view, &mut cache), head, &[], &[group], &picks, fx);
             }
         }

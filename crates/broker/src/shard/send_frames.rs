@@ -16,7 +16,7 @@ use crate::{Effects, Shard};
 const SHARED_BYTES_MIN: usize = 2 << 10;
 
 /// Shared-group members that were selected at other destinations: the destination, the index of the group, and the member.
-pub(crate) type RemotePicks = SmallVec<[(Destination, usize, MemberSelector); 4]>;
+pub(crate) type RemotePicks = SmallVec<(Destination, usize, MemberSelector), 4>;
 
 impl Shard {
     /// Sends one frame to each shard or node with non-shared subscribers or selected group members. Without such members,
@@ -64,7 +64,7 @@ impl Shard {
         }
         // A destination with a selected group member may have a new non-shared subscriber that is not known here yet. That
         // subscriber may get the message too.
-        let mut all: SmallVec<[Destination; 8]> = destinations.into();
+        let mut all: SmallVec<Destination, 8> = destinations.into();
         for (destination, ..) in picks {
             if !all.contains(destination) {
                 all.push(*destination);

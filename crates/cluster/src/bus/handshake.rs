@@ -15,7 +15,7 @@
 //!
 //! Nodes before release 0.6 announce the same protocol version, but lack a capability, and are refused.
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 
 use crate::cause::Cause;
@@ -591,7 +591,7 @@ fn read_name(content: &[u8]) -> Option<NodeName> {
 }
 
 fn mac(cookie: &[u8], role: &[u8], transcript: &[u8; 32]) -> Hmac<Sha256> {
-    let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(cookie).expect("HMAC takes keys of any length");
+    let mut mac = Hmac::<Sha256>::new_from_slice(cookie).expect("HMAC takes keys of any length");
     mac.update(b"flockmq bus 1 ");
     mac.update(role);
     mac.update(transcript);

@@ -360,7 +360,7 @@ pub struct GroupTargets {
     pub name: Box<str>,
     pub filter: Box<str>,
     pub strategy: SharedStrategy,
-    pub candidates: SmallVec<[CandidateDestination; 2]>,
+    pub candidates: SmallVec<CandidateDestination, 2>,
 }
 
 /// Members of a group at one destination.

@@ -87,7 +87,7 @@ impl Sessions {
         } else {
             RUN_MAX - 1
         });
-        let mut messages = SmallVec::<[_; RUN_MAX]>::new();
+        let mut messages = SmallVec::<_, RUN_MAX>::new();
         messages.extend(
             once(frame.message)
                 .chain(run)

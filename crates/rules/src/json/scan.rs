@@ -15,7 +15,7 @@ const NUMBER_BYTES_MAX: usize = 5000;
 
 /// A flat index of the positions of all values in a JSON text, parents first. Small payloads need no allocation.
 #[derive(Default)]
-pub(crate) struct Tape(SmallVec<[TapeEntry; 32]>);
+pub(crate) struct Tape(SmallVec<TapeEntry, 32>);
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct TapeEntry {

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::class::{is_word, other_case};
 use super::compile::{Bytecode, Instruction};
@@ -19,8 +19,8 @@ const FAILURES_MIN: usize = 256;
 pub(super) struct Search<'t> {
     code: &'t Bytecode,
     text: &'t [u8],
-    registers: SmallVec<[usize; 16]>,
-    stack: SmallVec<[BacktrackEntry; 32]>,
+    registers: SmallVec<usize, 16>,
+    stack: SmallVec<BacktrackEntry, 32>,
     /// The previous match.
     last: Option<Range<usize>>,
     failures: usize,
@@ -39,7 +39,7 @@ impl<'t> Search<'t> {
         Search {
             code,
             text,
-            registers: smallvec![UNSET; code.registers],
+            registers: std::iter::repeat_n(UNSET, code.registers).collect(),
             stack: SmallVec::new(),
             last: None,
             failures: 0,

@@ -399,7 +399,7 @@ fn header_hash(client: &Client) -> u64 {
 }
 
 /// Packet identifiers of QoS 2 messages from the client that wait for PUBREL.
-fn awaiting_pubrel_ids(client: &Client) -> SmallVec<[u16; 8]> {
+fn awaiting_pubrel_ids(client: &Client) -> SmallVec<u16, 8> {
     match &client.state {
         State::Connected { session, .. } if session.awaiting_rel_count() > 0 => session.awaiting_rel_ids().into(),
         State::Disconnected(kept) => kept.inflight.awaiting_rel().into(),
@@ -408,7 +408,7 @@ fn awaiting_pubrel_ids(client: &Client) -> SmallVec<[u16; 8]> {
 }
 
 /// Messages that the client has not acknowledged.
-fn inflight_entries(client: &Client) -> SmallVec<[&InflightEntry; 32]> {
+fn inflight_entries(client: &Client) -> SmallVec<&InflightEntry, 32> {
     match &client.state {
         State::Connected { session, .. } => session.inflight_entries().collect(),
         State::Disconnected(kept) => kept.inflight.entries().collect(),

@@ -67,7 +67,7 @@ impl Shard {
     ) {
         let client = &mut self.clients[slot];
         let State::Connected { conn, session } = &mut client.state else { return };
-        let (out, mut taken) = (fx.out(*conn), SmallVec::<[u16; 64]>::new());
+        let (out, mut taken) = (fx.out(*conn), SmallVec::<u16, 64>::new());
         acks.into_iter().for_each(|ack| {
             let request = session.receive_ack(&ack, now, out);
             if count_ack(&mut self.stats, ack.kind, ack.reason, matches!(request, Some(Request::Missed))) {

@@ -188,9 +188,9 @@ impl GroupOutbox {
     }
 
     /// The marks of the filters that match a topic.
-    pub(super) fn marks_for(&self, topic: &str) -> SmallVec<[MarkedBy; 4]> {
+    pub(super) fn marks_for(&self, topic: &str) -> SmallVec<MarkedBy, 4> {
         let mut marks = SmallVec::new();
-        self.refusing.iter().for_each(|table| table.matches(topic, |_, all| marks.extend_from_slice(all)));
+        self.refusing.iter().for_each(|table| table.matches(topic, |_, all| marks.extend(all)));
         marks
     }
 

@@ -35,7 +35,7 @@ impl RaftOutbox {
 
     /// True if a hold of this topic would starve a sink, a stream or another consumer. A shared group is one consumer.
     fn is_taken_by_others(&self, topic: &str) -> bool {
-        let all: SmallVec<[MarkedBy; 8]> = self.groups().iter().flat_map(|it| self[it].marks_for(topic)).collect();
+        let all: SmallVec<MarkedBy, 8> = self.groups().iter().flat_map(|it| self[it].marks_for(topic)).collect();
         let holds = |group: u32| group != 0 && all.iter().any(|by| by.group == group && by.mark != Mark::Taken);
         all.iter().any(|by| by.mark == Mark::Taken && !holds(by.group)) || self.holds.sinks.has_sink(topic)
     }

@@ -97,7 +97,7 @@ impl AfterCommit {
 #[derive(Default)]
 pub(crate) struct PendingClaimRelease {
     /// The serial number of the last [`CommitWait`] in each group that holds the claim.
-    awaited: SmallVec<[(SessionGroup, u64); 1]>,
+    awaited: SmallVec<(SessionGroup, u64), 1>,
     /// True if the batch leaves a session or a will in the Raft log, so that the client's next CONNECT must consult the log.
     pub asks_log: bool,
     /// True if the batch has a will of the client, which its next connection should wait for.

@@ -113,9 +113,9 @@ impl Trie {
         if self.filters == 0 {
             return;
         }
-        let levels: SmallVec<[u32; 24]> = topic.split('/').map(|l| self.levels.find(l).unwrap_or(NONE)).collect();
+        let levels: SmallVec<u32, 24> = topic.split('/').map(|l| self.levels.find(l).unwrap_or(NONE)).collect();
         let reserved = topic.starts_with('$');
-        let mut open: SmallVec<[(u32, u32); 24]> = SmallVec::new();
+        let mut open: SmallVec<(u32, u32), 24> = SmallVec::new();
         open.push((ROOT, 0));
         while let Some((at, depth)) = open.pop() {
             let node = &self.nodes[at as usize];

@@ -35,7 +35,7 @@ impl<'r> Reader<'r, '_> {
         let mut members =
             Members::from_iter(message.fields.iter().map(|it| (it.name.as_bytes().into(), Value::Missing)));
         // The field that each `oneof` has last got.
-        let mut chosen = smallvec::SmallVec::<[usize; 4]>::new();
+        let mut chosen = smallvec::SmallVec::<usize, 4>::new();
         while !rest.is_empty() {
             let Ok((number, wire)) = decode_key(&mut rest) else { return invalid("it is no Protobuf message") };
             let Some(index) = message.index_of(number) else {

@@ -96,7 +96,7 @@ impl ImportReport {
         let keys = settings.all_listeners().filter_map(|listener| listener.tls.as_ref());
         let mut keys = keys.flat_map(|tls| tls.certificates.iter().map(|(_, key)| key));
         let is_example =
-            |key: &PathBuf| std::fs::read(key).is_ok_and(|pem| format!("{:x}", Sha1::digest(pem)) == EXAMPLE_KEY);
+            |key: &PathBuf| std::fs::read(key).is_ok_and(|pem| auth::passwords::hex(&Sha1::digest(pem)) == EXAMPLE_KEY);
         if let Some(key) = keys.find(|key| is_example(key)) {
             let key = shown(&key.display().to_string());
             report

@@ -14,7 +14,7 @@ pub(super) fn key_of(line: &str) -> &str {
 }
 
 pub(super) fn checksum(bytes: &[u8]) -> String {
-    format!("{:x}", Sha1::digest(bytes))
+    auth::passwords::hex(&Sha1::digest(bytes))
 }
 
 /// Comments out the lines whose keys are replaced, and appends the section.
