@@ -33,9 +33,8 @@ save() {
 	[[ ! -f $archive ]] || return 0
 	mkdir -p "$cache" && rm -f "$cache/$folder"-*.tar || return 1
 	trap 'rm -f "$archive.$$"' EXIT
-	# The names of all files of a crate have its hash. Cargo compares their times, whose fractions only this format keeps.
-	ls "$target/$folder/.fingerprint" | sed -n 's/^flockmq.*-\(.*\)/*-\1*/p' |
-		tar -C "$target" --format=posix --exclude-from=- -cf "$archive.$$" "$folder"/{.fingerprint,build,deps} && mv "$archive.$$" "$archive"
+	# Each package has a folder in build/. Cargo compares the times of its files, whose fractions only this format keeps.
+	tar -C "$target" --format=posix --exclude="$folder/build/flockmq*" -cf "$archive.$$" "$folder/build" && mv "$archive.$$" "$archive"
 }
 
 # A build also works without the cache.

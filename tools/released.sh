@@ -21,10 +21,11 @@ compile_quick() {
 	sed -i '/^\[profile/,$d' "$1/Cargo.toml"
 	sed -n '/^\[profile\.dev/,$p' Cargo.toml >>"$1/Cargo.toml"
 	mkdir -p "$2/debug"
-	if [[ -d $here/debug/deps ]]; then
-		cp -al "$here"/debug/{deps,build} "$2/debug/"
+	if [[ -d $here/debug/build ]]; then
+		cp -al "$here/debug/build" "$2/debug/"
+		rm -rf "$2"/debug/build/flockmq*
 		# Cargo writes over these files, so they must not be links.
-		cp -a "$here/debug/.fingerprint" "$2/debug/"
+		(cd "$here/debug" && find build -path 'build/flockmq*' -prune -o -path '*/fingerprint/*' -type f -exec cp -a --parents --remove-destination -t "$2/debug" {} +)
 	fi
 	# Naming a test selects the features that the libraries have in the tests.
 	(cd "$1" && $CARGO build -q --workspace --bin emqx --test allocations $(lean_features) --features=kafka,mongo,rabbit --target-dir "$2")

@@ -5,7 +5,7 @@
 # is given to `cargo test`.
 
 # Programs and examples are not in this folder.
-[[ $1 == */deps/* ]] || exec "$@"
+[[ $1 == */build/*/out/* ]] || exec "$@"
 
 # names_a_test ARGUMENT... : succeeds if the arguments of the test harness have a filter.
 names_a_test() {

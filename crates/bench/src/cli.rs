@@ -355,11 +355,15 @@ fn compare_brokers(m: &ArgMatches) -> Fallible<()> {
 mod tests {
     use super::*;
 
+    /// The tests of the workspace build this program. Their own are in `build/PACKAGE/HASH/out/` beside it.
+    fn broker() -> std::path::PathBuf {
+        std::env::current_exe().unwrap().ancestors().nth(5).unwrap().join("emqx")
+    }
+
     /// Each part fails if a message or a topic is missing.
     #[test]
     fn the_views_are_measured_at_a_small_size() {
-        // The tests of the workspace build this program.
-        let program = std::env::current_exe().unwrap().with_file_name("../emqx");
+        let program = broker();
         let words = "emqx_bench views --scale 0.005 --rounds 1 --ours".split(' ').chain(program.to_str());
         let m = command().try_get_matches_from(words).unwrap();
         run_parts(m.subcommand_matches("views").unwrap(), views::PARTS).unwrap();
@@ -367,7 +371,7 @@ mod tests {
 
     #[test]
     fn streams_are_measured_at_a_small_size() {
-        let program = std::env::current_exe().unwrap().with_file_name("../emqx");
+        let program = broker();
         let words = "emqx_bench streams --scale 0.005 --rounds 1 --ours".split(' ').chain(program.to_str());
         let m = command().try_get_matches_from(words).unwrap();
         run_parts(m.subcommand_matches("streams").unwrap(), streams::PARTS).unwrap();
