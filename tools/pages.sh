@@ -46,7 +46,7 @@ check)
 	(cd "$pages" && "$npm/.bin/biome" ci --error-on-warnings --colors=off .)
 	types
 	"$npm/.bin/biome" ci --error-on-warnings --colors=off --indent-style=space --line-width=130 tools/{cycles,reports}.mjs
-	"$npm/.bin/tsc" --noEmit --allowJs --strict --module nodenext --target es2022 --typeRoots "$npm/@types" --types node --skipLibCheck tools/{cycles,reports}.mjs
+	"$npm/.bin/tsc" --noEmit --allowJs --strict --module nodenext --target esnext --typeRoots "$npm/@types" --types node --skipLibCheck tools/{cycles,reports}.mjs
 	node tools/words.mjs
 	node tools/reports.mjs
 	while read -r file source; do

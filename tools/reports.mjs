@@ -29,7 +29,7 @@ const RAISES_ALARM = /\.(activate|\w+_alarm|add_to_history)\(|alarms\s*\.update\
 /** Texts of these files that need no entry of their own. */
 const EXEMPT = [
   // Commands, and the answers of commands that succeed.
-  /^emqx(_ctl)? |^(DEALLOCATE|DO|SELECT|SET) |successfully\.$|^Listener restarted/,
+  /^(emqx|emqx_ctl|flockmq) |^(DEALLOCATE|DO|SELECT|SET) |successfully\.$|^Listener restarted/,
   // Texts that a connector looks for in the errors of its server.
   /^ERR |^index row$|^in ts|^, with args|^: probably due|^Function not found$|^limit exceeded$/,
   // The measures against a shortage of memory, which only the log file names.

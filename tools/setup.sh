@@ -96,7 +96,7 @@ clients() {
 	apt python3-stomp python3-paho-mqtt
 	coap_clients
 	npm_clients js mqtt
-	npm_clients oidc oidc-provider@8
+	npm_clients oidc oidc-provider@9
 	npm_clients stompjs @stomp/stompjs@7 @stomp/tcp-wrapper@1
 	npm_clients coap-node smartobject@1 coap-node@0.2.5
 	python_package clients/mqtt-sn mqttsn12 mqtt-sn-12==1.0.9
@@ -157,7 +157,12 @@ npm_clients() {
 	quiet "npm could not install ${*:2}" npm install --prefix "$to" --no-package-lock --no-save --no-audit --no-fund "${@:2}"
 }
 
-node_and_npm() { command -v node >/dev/null && command -v npm >/dev/null || apt nodejs npm; }
+# Debian's Node.js is too old.
+node_and_npm() {
+	local version
+	version=$(node --version 2>/dev/null) && version=${version#v} && ((${version%%.*} >= 26)) && command -v npm >/dev/null ||
+		die "please install Node.js 26 or later, with npm"
+}
 
 # Checkers for the pages of the dashboard, and the libraries that they use.
 pages() {

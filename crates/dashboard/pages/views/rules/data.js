@@ -51,7 +51,8 @@ export const deadLetters = (rule) => total(rule, "dead_letters") + actionTotal(r
 /** True if an action promises delivery, by its parameter or by default. @param {Action} action */
 export function promisesDelivery({ params }) {
   if (params.delivery) return params.delivery === "at_least_once";
-  const isExcluded = params.buffer_mode || params.insert_mode === "sync" || params.type === "sync" || params.required_acks === "none";
+  const isExcluded =
+    params.buffer_mode || params.insert_mode === "sync" || params.type === "sync" || params.required_acks === "none";
   return Boolean(params.$resource) && !isExcluded;
 }
 

@@ -23,7 +23,7 @@ const WAIT_MAX = 60_000;
 
 /** @param {Values} rule @param {AbortSignal} signal @returns {Promise<Values>} */
 async function nextEvent({ rawsql, dialect }, signal) {
-  for (const end = Date.now() + WAIT_MAX; Date.now() < end; ) {
+  for (const end = Date.now() + WAIT_MAX; Date.now() < end;) {
     try {
       return (await request("POST", "rule_sample", { body: { rawsql, dialect }, signal })).data;
     } catch (error) {
