@@ -56,7 +56,7 @@ sql 'CREATE TABLE readings (payload text)'
 ctl s1 resources create backend_pgsql -i db -c "{\"server\": \"$(sink_address)\", \"database\": \"postgres\", \"username\": \"postgres\"}"
 eventually ctl s1 rules create 'SELECT payload FROM "meters/#"' \
 	'[{"name": "data_to_pgsql", "params": {"$resource": "db", "sql": "INSERT INTO readings VALUES (${payload})"}}]' -i readings
-ctl s1 plugins load emqx_bridge_mqtt
+ctl s1 conf set plugins.enabled emqx_bridge_mqtt
 for h in s1 s2 s3; do eventually shows cloud ctl $h bridges list; done
 eventually consumer s2 -E
 

@@ -33,6 +33,8 @@ LETTERS = {str: "s", int: "n", float: "n", bool: "b", dict: "o", list: "a", type
 OPAQUE = re.compile(r"\.(details|digests|problems|clock_skew_ms|log_size|largest_queues|series\.\w+|shutdown_count|paths|components)$")
 # Fields that only some moments have.
 FLEETING = {"untold_nodes", "oldest_queue"}
+# A manifest has only the parameters that the user gave. Releases before 0.7 added the defaults.
+PARAMETERS, GIVEN = re.compile(r"\.data\.(resources\[\]\.config|rules\[\]\.actions\[\]\.params)"), {"url", "$resource"}
 # Seconds for which a request is repeated while its answer lacks something: in the test, and in a recording.
 PATIENCE, RECORDING_PATIENCE = 90, 12
 
@@ -226,6 +228,9 @@ def compare(suite: str) -> list[str]:
     faults: list[str] = []
     for name, reads, send in steps(suite):
         recorded = {release: shapes.pop(name) for release, shapes in releases.items() if name in shapes}
+        if name.endswith("GET manifest"):
+            for release, shape in recorded.items():
+                recorded[release] = {it for it in shape if not PARAMETERS.match(it[0]) or it[1] in GIVEN}
         found: list[str] = []
 
         def is_settled() -> bool:
