@@ -70,7 +70,7 @@ fn authority(name: &str) -> CertificateParams {
 impl Authority {
     /// Creates a root authority with its files in `folder`.
     pub fn new(folder: &Path, name: &str) -> Authority {
-        let key = KeyPair::generate().unwrap();
+        let key = new_key();
         Authority::with(CertifiedIssuer::self_signed(authority(name), key).unwrap(), folder, name)
     }
 
@@ -78,7 +78,7 @@ impl Authority {
     pub fn ending_in(folder: &Path, name: &str, year: i32) -> Authority {
         let mut params = authority(name);
         params.not_after = rcgen::date_time_ymd(year, 1, 1);
-        Authority::with(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap(), folder, name)
+        Authority::with(CertifiedIssuer::self_signed(params, new_key()).unwrap(), folder, name)
     }
 
     fn with(issuer: CertifiedIssuer<'static, KeyPair>, folder: &Path, name: &str) -> Authority {
@@ -89,7 +89,7 @@ impl Authority {
 
     /// Creates an authority whose certificate this one signs.
     pub fn intermediate(&self, name: &str) -> Authority {
-        let key = KeyPair::generate().unwrap();
+        let key = new_key();
         let issuer = CertifiedIssuer::signed_by(authority(name), key, &self.issuer).unwrap();
         Authority::with(issuer, &self.folder, name)
     }
@@ -137,7 +137,7 @@ impl Authority {
         params.subject_alt_names = hosts.iter().map(|host| san(host)).collect();
         params.use_authority_key_identifier_extension = true;
         change(&mut params);
-        let key = KeyPair::generate().unwrap();
+        let key = new_key();
         let cert = params.signed_by(&key, &self.issuer).unwrap();
         let (certfile, keyfile) = (format!("{name}-cert.pem"), format!("{name}-key.pem"));
         let pair = Pair { cert: self.folder.join(certfile), key: self.folder.join(keyfile) };
@@ -145,6 +145,10 @@ impl Authority {
         fs::write(&pair.key, key.serialize_pem()).unwrap();
         pair
     }
+}
+
+fn new_key() -> KeyPair {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()
 }
 
 fn san(host: &str) -> rcgen::SanType {

@@ -31,9 +31,9 @@ impl Home {
         for part in ["bin", "etc/plugins", "data", "log"] {
             fs::create_dir_all(home.path.join(part))?;
         }
-        let certificate = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()])?;
-        home.write("cert.pem", &certificate.cert.pem())?;
-        home.write("key.pem", &certificate.signing_key.serialize_pem())?;
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        home.write("cert.pem", &rcgen::CertificateParams::new(["localhost".to_owned()])?.self_signed(&key)?.pem())?;
+        home.write("key.pem", &key.serialize_pem())?;
         home.write("passwords", &format!("{}:{PASSWORD_HASH}\n", LOGIN.0))?;
         Ok(home)
     }

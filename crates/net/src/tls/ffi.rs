@@ -136,7 +136,7 @@ mod tests {
         own.serial_number = Some(7.into());
         own.distinguished_name.push(rcgen::DnType::CommonName, "device");
         issuing.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let [key, issuing_key] = [(); 2].map(|()| KeyPair::generate().unwrap());
+        let [key, issuing_key] = [(); 2].map(|()| KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
         let issuer = rcgen::Issuer::from_params(&issuing, &issuing_key);
         let revoked = rcgen::RevokedCertParams {
             serial_number: 7.into(),

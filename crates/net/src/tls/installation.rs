@@ -52,7 +52,8 @@ pub enum KeyKind {
 impl KeyKind {
     fn generate(self) -> Result<KeyPair, rcgen::Error> {
         if self == KeyKind::Elliptic {
-            return KeyPair::generate();
+            // Small devices may know no other curve.
+            return KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256);
         }
         let key = Rsa::generate(2048).and_then(PKey::from_rsa).and_then(|key| key.private_key_to_pkcs8());
         KeyPair::try_from(key.map_err(|_| rcgen::Error::KeyGenerationUnavailable)?)
@@ -288,6 +289,11 @@ mod tests {
         crate::tls::install_provider();
         crate::tls::server_config(&files).unwrap();
         assert!(!root.path().join("etc/certs.new").exists());
+    }
+
+    #[test]
+    fn an_elliptic_key_has_the_curve_p_256() {
+        assert_eq!(KeyKind::Elliptic.generate().unwrap().algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
     }
 
     #[test]
