@@ -161,8 +161,7 @@ impl Sources {
         let now_secs = Clock::epoch().0 / 1_000;
         if zone.enable_ban
             && let lists = self.lists.read()
-            && let stored_id =
-                Some(client_id).filter(|_| !(lists.defers_client_id_bans() && trail.is_for_real_client()))
+            && let stored_id = (!(lists.defers_client_id_bans() && trail.is_for_real_client())).then_some(client_id)
             && let Some((kind, ban)) = lists.ban_of_login(stored_id, username, peer.ip(), now_secs)
         {
             trail.record_step(DecisionSource::Ban, Some(Verdict::Deny), || explain::describe_ban(kind, ban));

@@ -202,7 +202,7 @@ mod tests {
             SharedAction { id: "a".into(), name: "data_to_webserver".into(), params: own, ..Default::default() };
         let stored = Rule { actions: vec![Action::reference("a"), Action::reference("gone")], ..Rule::default() };
         let mut rule = stored.clone();
-        rule.expand(|id| Some(&shared).filter(|_| id == "a"));
+        rule.expand(|id| (id == "a").then_some(&shared));
         assert_eq!((rule.actions[0].resource(), rule.actions[1].is_reference()), (Some("web"), true));
         assert_eq!(shared.clone().with_values_of(&rule.actions[0]), shared);
         rule.collapse();

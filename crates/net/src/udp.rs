@@ -80,7 +80,7 @@ impl ReceiveBatch {
         // SAFETY: these structures consist of integers and raw pointers.
         let mut parts: [(libc::sockaddr_in6, libc::iovec, ControlMessageBuffer); BATCH_MAX] = unsafe { zeroed() };
         let mut headers: [libc::mmsghdr; BATCH_MAX] = unsafe { zeroed() };
-        let slots = self.slots.chunks_exact_mut(SLOT_BYTES);
+        let (slots, _) = self.slots.as_chunks_mut::<SLOT_BYTES>();
         for ((header, (name, piece, control)), slot) in headers.iter_mut().zip(&mut parts).zip(slots) {
             *piece = libc::iovec { iov_base: slot.as_mut_ptr().cast(), iov_len: slot.len() };
             let header = &mut header.msg_hdr;
@@ -102,7 +102,7 @@ impl ReceiveBatch {
     }
 
     pub fn datagrams(&self) -> impl Iterator<Item = (&UdpPath, &[u8])> {
-        let slots = self.slots.chunks_exact(SLOT_BYTES);
+        let (slots, _) = self.slots.as_chunks::<SLOT_BYTES>();
         self.received.iter().zip(slots).map(|((path, length), slot)| (path, &slot[..*length]))
     }
 }

@@ -116,7 +116,7 @@ impl Sessions {
             }
             let usage = (was_used_since_fork(session, fork) && !session.is_buffer()).then(|| UseSinceFork {
                 created_at: session.created_at,
-                only_on: Some(session.node).filter(|_| !session.has_been_attached_since(fork.index)),
+                only_on: (!session.has_been_attached_since(fork.index)).then_some(session.node),
             });
             let mut items = import_candidates(&session.queue(), if usage.is_some() { Fork::default() } else { fork });
             items.dedup_all_blocks(&mut pool);

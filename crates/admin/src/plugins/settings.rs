@@ -169,7 +169,7 @@ impl Plugins {
         let new = Some(format!("changes of {}", changed.join(", ")));
         let difference =
             Difference { key: "rules and resources".to_owned(), old: None, new, consequence: ChangeEffect::Live };
-        Ok(Some(difference).filter(|_| !changed.is_empty() && !keys.contains(KEY)))
+        Ok((!changed.is_empty() && !keys.contains(KEY)).then_some(difference))
     }
 
     /// Builds the new authentication and ACL sources, and the difference of the rules in `acl_file`. Installing new sources

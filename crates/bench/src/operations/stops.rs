@@ -41,10 +41,10 @@ pub(super) fn upgrade(options: &Options, kind: Kind, earlier: Option<&Path>, ste
     let mut population = Population::halves(&plan, balancers.each_ref().map(|it| vec![it.address]))?;
     population.each(Devices::enrol)?;
     population.during(|| {
-        for index in 0..NODES {
+        for (index, node) in cluster.nodes.iter_mut().enumerate() {
             thread::sleep(options.measure);
             weigh(index, 0)?;
-            let (node, begun) = (&mut cluster.nodes[index], Instant::now());
+            let begun = Instant::now();
             node.stop()?;
             let stopped = begun.elapsed();
             node.replace_program(&options.ours)?;

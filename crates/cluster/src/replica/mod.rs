@@ -94,8 +94,8 @@ impl BucketDigests {
             return None;
         }
         let mut bitmap = [0; BUCKETS / 8];
-        for (i, (own, other)) in self.sums.iter().zip(theirs.chunks_exact(8)).enumerate() {
-            if own.to_be_bytes() != other {
+        for (i, (own, other)) in self.sums.iter().zip(theirs.as_chunks::<8>().0).enumerate() {
+            if own.to_be_bytes() != *other {
                 bitmap[i / 8] |= 1 << (i % 8);
             }
         }

@@ -70,10 +70,12 @@ impl RunningResource {
             last_error: Mutex::new(Some(("no answer yet".into(), Clock::epoch().0))),
             source: Mutex::default(),
             wants_check: Arc::default(),
-            alarm: Mutex::new(
-                Some(Alarm { alarms, name: format!("resource/{type_name}/{id}/down"), id, type_name })
-                    .filter(|_| !disabled),
-            ),
+            alarm: Mutex::new((!disabled).then_some(Alarm {
+                alarms,
+                name: format!("resource/{type_name}/{id}/down"),
+                id,
+                type_name,
+            })),
         });
         let watched = health.clone();
         let checking = delivery.spawn(async move {

@@ -104,7 +104,7 @@ impl<'a> ParsedFilter<'a> {
 
 /// Returns whether the text contains `+` or `#`.
 pub fn has_wildcard(text: &str) -> bool {
-    contains_any(text.as_bytes(), [b'+', b'#'])
+    contains_any(text.as_bytes(), *b"+#")
 }
 
 /// Returns whether `bytes` contains one of the ASCII characters in `sought`.

@@ -14,7 +14,7 @@ async fn server() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
-        for number in 0.. {
+        for number in 0..=u32::MAX {
             tokio::spawn(serve(BufReader::new(listener.accept().await.unwrap().0), number));
         }
     });

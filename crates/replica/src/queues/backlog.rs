@@ -353,7 +353,7 @@ mod tests {
         let blob = Blob { address: any(), len: any() as u32, sum: any() };
         let retained = std::num::NonZeroU64::new(any());
         let [expiry, group] = [(); 2].map(|()| Some(any() as u32).filter(|n| n % 2 == 1));
-        let stored = Some(JournalMessage { blob, created: any(), expiry, retained, qos: 2 }).filter(|_| any() > 9);
+        let stored = (any() > 9).then_some(JournalMessage { blob, created: any(), expiry, retained, qos: 2 });
         let affinity = group.map_or(0, |_| any() as u32);
         QueueItem { position: any(), stored, options: any() as u32, group: group.unwrap_or(0), affinity }
     }

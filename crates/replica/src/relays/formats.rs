@@ -243,7 +243,7 @@ impl AppliedMarks {
 
     pub fn decode(facts: &[u8]) -> AppliedMarks {
         let mut marks = AppliedMarks::default();
-        for (mark, bytes) in marks.0.iter_mut().zip(facts.get(2..).unwrap_or_default().chunks_exact(12)) {
+        for (mark, bytes) in marks.0.iter_mut().zip(facts.get(2..).unwrap_or_default().as_chunks::<12>().0) {
             let number = |bytes: &[u8]| bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
             *mark = (number(&bytes[..4]) as u32, number(&bytes[4..]));
         }
@@ -253,7 +253,7 @@ impl AppliedMarks {
     pub fn encode(self) -> [u8; Self::BYTES] {
         let mut facts = [0; Self::BYTES];
         facts[..2].copy_from_slice(&Self::TAG);
-        for ((history, end), bytes) in self.0.into_iter().zip(facts[2..].chunks_exact_mut(12)) {
+        for ((history, end), bytes) in self.0.into_iter().zip(facts[2..].as_chunks_mut::<12>().0) {
             bytes[..4].copy_from_slice(&history.to_be_bytes());
             bytes[4..].copy_from_slice(&end.to_be_bytes());
         }

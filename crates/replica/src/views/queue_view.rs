@@ -68,7 +68,7 @@ impl Replica {
     }
 
     fn viewed_queue(&self, name: &QueueName, now: Now) -> Option<Cow<'_, Queue>> {
-        let sessions = Some(self.sessions()).filter(|_| !self.is_guest() && !self.is_incomplete(now))?;
+        let sessions = (!self.is_guest() && !self.is_incomplete(now)).then_some(self.sessions())?;
         match name {
             QueueName::Shared(key) => Some(sessions.work_queues.get(&**key).map(Cow::Borrowed).unwrap_or_default()),
             QueueName::Queued(id) | QueueName::Inflight(id) => {

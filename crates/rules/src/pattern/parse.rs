@@ -238,7 +238,7 @@ impl<'p> Parser<'p> {
             b'Z' => Node::Anchor(Anchor::LastLineEnd),
             b'b' => Node::Anchor(Anchor::WordBoundary),
             b'B' => Node::Anchor(Anchor::NoWordBoundary),
-            b'N' => Node::Byte(!ByteClass::from_bytes([b'\n'])),
+            b'N' => Node::Byte(!ByteClass::from_bytes(*b"\n")),
             b'R' => parse(br"(?>\r\n|\v)")?.root,
             b'g' | b'k' if self.consume_prefix("{") => self.parse_backreference("}")?,
             b'k' if self.consume_prefix("<") => self.parse_backreference(">")?,

@@ -139,10 +139,8 @@ impl Holders {
 
     /// Applies the bytes of one or more [`HolderAnnouncement::Move`] from a peer.
     pub fn apply_peer_moves(&mut self, bytes: &[u8]) {
-        bytes
-            .chunks_exact(ClientMove::BYTES)
-            .filter_map(ClientMove::decode)
-            .for_each(|moved| self.record_client_move(moved));
+        let (moves, _) = bytes.as_chunks::<{ ClientMove::BYTES }>();
+        moves.iter().filter_map(|bytes| ClientMove::decode(bytes)).for_each(|moved| self.record_client_move(moved));
     }
 
     /// Sets the key of a peer's node, see [`Change::NodeKey`].

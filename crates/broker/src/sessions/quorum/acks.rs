@@ -33,7 +33,7 @@ impl Shard {
             return 0;
         }
         let mut further = 0;
-        let others = rest.chunks_exact(Ack::PLAIN_BYTES).map_while(Ack::decode_plain);
+        let others = rest.as_chunks::<{ Ack::PLAIN_BYTES }>().0.iter().map_while(|bytes| Ack::decode_plain(bytes));
         let others = others.take_while(|next| next.kind == AckKind::Puback).inspect(|_| further += 1);
         let first = Ack::new(ack.kind, ack.packet_id, ack.reason);
         self.apply_replicated_acks(slot, std::iter::once(first).chain(others), now, fx);

@@ -92,7 +92,7 @@ fn comment_length(text: &str, dialect: Dialect) -> Result<usize, String> {
 
 /// Returns the kind and the length of the token at the start of a text.
 fn first_token(first: char, text: &str, dialect: Dialect) -> Result<(TokenKind, usize), String> {
-    let escapes = Some(dialect).filter(|_| dialect != Dialect::Postgresql);
+    let escapes = (dialect != Dialect::Postgresql).then_some(dialect);
     Ok(match (text.as_bytes(), dialect) {
         ([b'$', b'{', ..], _) => {
             let end = text.find(['}', '\n']).filter(|end| text[*end..].starts_with('}'));

@@ -13,7 +13,7 @@ fn topics_get_ids_and_are_checked_when_they_are_used() {
     for (kind, topic_id, code) in [(0, 4, 3), (0, 5, 3), (0, 6, 2), (2, 0x2F23, 3), (2, 0xFFFF, 3), (3, 3, 3)] {
         world
             .send(publish(kind, topic_id, 0, b""))
-            .gets(Some(puback(topic_id, 0, code)).filter(|_| code == 2).as_slice())
+            .gets((code == 2).then_some(puback(topic_id, 0, code)).as_slice())
             .send(publish(0x40 | kind, topic_id, 1, b""))
             .gets(&[puback(topic_id, 1, code)]);
     }

@@ -138,7 +138,7 @@ fn a_quorum_that_is_lost_just_after_a_resume_holds_up_no_message_for_long() {
             publisher.publish("t", text, 0);
             assert_eq!(client.message_within(ms).map(|it| it.text).as_deref(), Some(text));
         }
-        let client = Some(client).filter(|_| !reconnects);
+        let client = (!reconnects).then_some(client);
         nodes.start_together(&[1, 2]);
         nodes.is_healthy();
         publish(&nodes[0], 3..=3);
