@@ -140,4 +140,10 @@ mod tests {
         let tenants = ["a", "b", "c", "d", "e", "f", "g"].map(|name| fill(Namespace::new(Some(name))));
         assert_eq!((tenants, fill(Namespace::PLATFORM)), ([3, 3, 3, 3, 3, 1, 0], 8));
     }
+
+    #[test]
+    fn the_watches_of_a_tenant_count_whoever_has_started_them() {
+        let of_a_peer = vec![Namespace::new(Some("a")); OF_TENANT_MAX];
+        assert!(!has_capacity(of_a_peer.iter(), &Namespace::of_account("a")));
+    }
 }

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { createServer } from "node:https";
 
 const { default: Provider } = await import(`${process.env.OIDC_PROVIDER}/lib/index.js`);
+const { createMemoryAdapter } = await import(`${process.env.OIDC_PROVIDER}/lib/adapters/memory_adapter.js`);
 
 /** The secret has characters that the client has to encode. */
 export const CLIENT = { client_id: "flockmq", client_secret: "s3cr3t~of+the:client%" };
@@ -13,6 +14,8 @@ export class IdentityProvider {
   overrides = null;
   /** All codes and tokens that the token endpoint has seen. */
   secrets = [];
+  /** The logins that have begun. They outlive a change of the key. */
+  adapter = createMemoryAdapter();
 
   /** `people` has the claims by login. Only UserInfo tells them, as the standard says for the code flow. */
   constructor({ issuer, redirect, tls, people }) {
@@ -31,6 +34,7 @@ export class IdentityProvider {
   rotateKey() {
     const key = generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey;
     this.oidc = new Provider(this.issuer, {
+      adapter: this.adapter,
       clients: [{ ...CLIENT, redirect_uris: [this.redirect] }],
       jwks: { keys: [{ ...key.export({ format: "jwk" }), kid: randomUUID() }] },
       cookies: { keys: ["key of the test"] },

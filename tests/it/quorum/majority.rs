@@ -51,6 +51,7 @@ fn without_a_majority_a_change_acts_on_its_node_and_its_command_fails() {
     let users = node.ctl(&["users", "list"]);
     assert!(users.ok().contains("bob") && !users.ok().contains("leaver"), "{users:?}");
     node.ctl(&["banned", "list"]).has("intruder");
+    node.flockmq(&[&apply[..], &["--dry-run"]].concat()).ok();
     assert_eq!(node.client("p").publish_with("setpoint", "25", 1, true, vec![]), 0x97);
     until("an alarm says so", || has_alarm(node, "sessions_no_quorum"));
     let body = r#"{"topic": "by/api", "payload": "25", "qos": 1, "retain": true}"#;

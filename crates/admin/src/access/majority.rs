@@ -6,9 +6,9 @@ use node::Node;
 
 use crate::rest::refusal::{Refusal, Result};
 
-/// Parts of the routes that can change users, accounts, tenants, rights or bans.
-const ROUTES: [&str; 11] =
-    ["auth", "acl", "banned", "users", "change_pwd", "apps", "api_key", "tenants", "apply", "import", "configs"];
+/// Parts of the routes that can change users, accounts, tenants, rights or bans. `apply` waits by itself, unless it is a dry run.
+const ROUTES: [&str; 10] =
+    ["auth", "acl", "banned", "users", "change_pwd", "apps", "api_key", "tenants", "import", "configs"];
 
 /// Waits for the majority after a request that has succeeded. A request that has found nothing to change waits for the earlier changes.
 pub async fn confirm(node: &Node, method: &Method, route: &str) -> Result<()> {
@@ -16,6 +16,10 @@ pub async fn confirm(node: &Node, method: &Method, route: &str) -> Result<()> {
     if changes_nothing || !ROUTES.iter().any(|part| route.contains(part)) {
         return Ok(());
     }
+    await_earlier_changes(node).await
+}
+
+pub async fn await_earlier_changes(node: &Node) -> Result<()> {
     let lacking = node.await_majority().await.map_err(|_| Refusal::stopping())?;
     let mut names: Vec<&str> = lacking.iter().map(|name| name.as_str()).collect();
     if names.is_empty() {

@@ -8,8 +8,8 @@ use node::{Node, RecordKind};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use crate::access::records;
 use crate::access::removed_users::disconnect_users;
+use crate::access::{majority, records};
 use crate::manifest::entries::Manifest;
 use crate::manifest::plan::Report;
 use crate::manifest::progress::{self, Progress};
@@ -42,7 +42,13 @@ async fn dump(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
 }
 
 async fn apply(admin: &Admin, request: Request) -> Result<Answer> {
-    Answer::data(&run::apply(admin, request.body()?, &request).await?)
+    let run: Run = request.body()?;
+    let is_dry = run.dry_run;
+    let report = run::apply(admin, run, &request).await?;
+    if !is_dry {
+        majority::await_earlier_changes(&admin.node).await?;
+    }
+    Answer::data(&report)
 }
 
 async fn forget(admin: &Admin, request: Request) -> Result<Answer> {

@@ -19,13 +19,20 @@ pub enum Audience {
 }
 
 /// The names that a request can reach. A tenant has its own, without their prefix. The platform has all, as they are stored.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Namespace {
     tenant: Option<String>,
     /// True for a request by an account of the tenant itself.
     #[serde(skip)]
     is_by_tenant: bool,
+}
+
+/// The names are the same, whoever asks.
+impl PartialEq for Namespace {
+    fn eq(&self, other: &Namespace) -> bool {
+        self.tenant == other.tenant
+    }
 }
 
 impl Namespace {

@@ -417,8 +417,8 @@ export const reports = {
     "{+why}。设置 mqtt.session_alone_after 后，两个节点中的一个可自行继续运行",
   "its disk has no room for a copy of {size}. Make room there, or end the sessions with the longest queues. Do not delete data/replica: it may have messages that no other node has":
     "磁盘容纳不下 {size} 的副本。请释放空间，或结束队列最长的会话。请勿删除 data/replica：其中可能有其他节点没有的消息",
-  "Queues that are full or nearly full: {n} ({queues}). A full queue {+next}. The limits are max_mqueue_bytes and max_mqueue_len, or the options of a stream or declared queue. Let the clients take their messages, or free the publishers by ending a session with its queue: {command}":
-    "{n} 个队列已满或即将写满（{queues}）。队列满后会{+next}。上限由 max_mqueue_bytes 和 max_mqueue_len，或消息流、声明的队列的选项决定。请让客户端取走消息，或结束会话及其队列以放行发布者：{command}",
+  "Queues that are full or nearly full: {n} ({queues}). A full queue {+next}. The limits are max_mqueue_bytes and max_mqueue_len, or the options of a stream or declared queue. Let the clients take their messages, or free the publishers by ending a session with its queue, or each member of a shared group: {command}":
+    "{n} 个队列已满或即将写满（{queues}）。队列满后会{+next}。上限由 max_mqueue_bytes 和 max_mqueue_len，或消息流、声明的队列的选项决定。请让客户端取走消息，或结束会话及其队列（共享组则结束其每个成员）以放行发布者：{command}",
   "Queues that have dropped acknowledged messages: {n} ({queues}). This alarm stays until their consumers have taken the next message, which has the user property queue-gap, or their sessions have ended":
     "{n} 个队列丢弃了已确认的消息（{queues}）。消费者取走带有用户属性 queue-gap 的下一条消息或其会话结束后，此告警才会解除",
   "drops its oldest messages": "丢弃最旧的消息",

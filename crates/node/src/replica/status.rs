@@ -394,7 +394,7 @@ fn queue_high_message((count, mut queues): (usize, Vec<QueueMetrics>)) -> Option
     Some(format!(
         "Queues that are full or nearly full: {count} ({}). A full queue {next}. The limits are max_mqueue_bytes and max_mqueue_len, \
          or the options of a stream or declared queue. Let the clients take their messages, or free the publishers by ending a session \
-         with its queue: flockmq clients kick {id}",
+         with its queue, or each member of a shared group: flockmq clients kick {id}",
         named.collect::<Vec<_>>().join(", ")
     ))
 }
