@@ -18,8 +18,10 @@ struct WithoutUsername {
 /// Returns the method of a plugin, with answers that say which names they prove.
 pub(crate) fn of_plugin(method: Arc<dyn Method>, settings: &Settings) -> Arc<dyn Method> {
     let prefix = format!("auth.{}.auth_", method.name());
-    let request = Vec::from_iter(settings.values.iter().filter(|(key, _)| key.starts_with(&prefix)));
-    let has = |placeholder| request.iter().any(|(_, text)| text.contains(placeholder));
+    // The parts without a line have their defaults. The list hides secrets, so it gives only the keys.
+    let keys = settings.values.list_settings().into_iter().map(|it| it.key).filter(|key| key.starts_with(&prefix));
+    let request = Vec::from_iter(keys.filter_map(|key| settings.effective_value(&key)));
+    let has = |placeholder| request.iter().any(|text| text.contains(placeholder));
     if request.is_empty() || has("%u") {
         method
     } else {
@@ -119,12 +121,28 @@ mod tests {
 
     impl Method for Trusting {
         fn name(&self) -> &'static str {
-            "trusting"
+            "http"
         }
 
         fn check(&self, request: &LoginRequest<'_>, _: &Zone) -> CheckOutcome {
             let grant = Grant { is_superuser: request.username.is_some(), ..Grant::default() };
             CheckOutcome::Done(Answer::Allow(Some(Arc::new(grant))))
+        }
+    }
+
+    #[test]
+    fn a_plugin_gets_the_user_name_if_its_request_has_it_by_a_line_or_by_default() {
+        for (lines, gets_it) in [("", true), ("auth.http.auth_req.params = id=%c", false)] {
+            let root = tempfile::tempdir().unwrap();
+            std::fs::create_dir_all(root.path().join("etc/plugins")).unwrap();
+            std::fs::write(root.path().join("etc/emqx.conf"), "").unwrap();
+            let file = format!("auth.http.auth_req.url = http://127.0.0.1/login\n{lines}");
+            std::fs::write(root.path().join("etc/plugins/emqx_auth_http.conf"), file).unwrap();
+            let settings = config::load(root.path(), &config::Environment::default()).unwrap();
+            let asked = LoginRequest { username: Some("boss"), ..request(None) };
+            let outcome = of_plugin(Arc::new(Trusting), &settings).check(&asked, &Zone::default());
+            let CheckOutcome::Done(Answer::Allow(Some(grant))) = outcome else { panic!("it is admitted") };
+            assert_eq!(grant.is_superuser, gets_it, "{lines}");
         }
     }
 
