@@ -49,6 +49,7 @@ build_release() {
 	"compile_$kind" "$work/source" "$work/target"
 	strip --strip-debug -o "$2.new/bin/emqx" "$program"
 	ln -s emqx "$2.new/bin/emqx_ctl"
+	ln -s emqx "$2.new/bin/flockmq"
 	cp -R "$work/source/release/etc" "$2.new/etc"
 	rm -rf "$2"
 	mv "$2.new" "$2"

@@ -7,7 +7,7 @@ gateway_ports emqx_lwm2m
 root=$PWD page=$PWD/docs/guide/lwm2m.md
 cd "$nodes/a"
 export NODE_PATH=$TARGET_DIR/clients/coap-node/node_modules${NODE_PATH:+:$NODE_PATH}
-export AIOCOAP_REUSE_PORT=0 PYTHONPATH=$TARGET_DIR/clients/aiocoap${PYTHONPATH:+:$PYTHONPATH}
+export PYTHONPATH=$TARGET_DIR/clients/aiocoap${PYTHONPATH:+:$PYTHONPATH}
 trap 'kill $(jobs -p) 2>/dev/null || true; end' EXIT
 
 run_pages 1 <(sed '/^```js$/,$d' "$page")

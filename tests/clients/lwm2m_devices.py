@@ -104,7 +104,8 @@ async def with_aiocoap() -> None:
     site.add_resource(["3", "0", "0"], state)
     site.add_resource(["5", "0", "0"], state)
     device, moved = [
-        await aiocoap.Context.create_server_context(site, bind=("::ffff:127.0.0.1", 0), transports=["udp6"]) for _ in range(2)
+        await aiocoap.Context.create_server_context(site, bind=("::ffff:127.0.0.1", 0), transports={"udp6": {"reuse_port": False}})
+        for _ in range(2)
     ]
 
     async def request(context: aiocoap.Context, path: str, message: Message, code: str) -> None:

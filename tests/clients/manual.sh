@@ -20,10 +20,11 @@ bin/flockmq queues delete print --yes
 bin/flockmq streams delete meters --yes
 
 echo "-- MQTT features"
-run_pages 16 "$guide/mqtt-features.md"
+run_pages 15 "$guide/mqtt-features.md"
 until_ok 60 grep -qx open valve.txt || die "the exclusive subscriber did not get its message"
 
 echo "-- authentication, ACL and bans"
+bin/flockmq conf set allow_anonymous=auto acl_nomatch=auto
 # An export of EMQ X 4.4: the user joe with the password `public`, salted and hashed by SHA-256.
 cat >emqx-export.json <<'T'
 {"version": "4.4",

@@ -198,7 +198,7 @@ fn ldap_fails() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
     slapd::fill(dir.path(), "", "");
     let _server = slapd::server(dir.path(), "ldap", port);
-    let lines = "servers = back-end.test\nport = PORT\ntimeout = 3s";
+    let lines = "servers = back-end.test\nport = PORT\ntimeout = 3s\nbind_password = public";
     survives_with_impostor("ldap", lines, port, "ssl = true\nssl.verify = verify_peer", dir.path());
 }
 

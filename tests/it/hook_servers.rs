@@ -154,6 +154,8 @@ fn servers_decide_about_logins_and_the_acl_in_their_order() {
     assert!(!enters(node, "a-no"));
 
     node.ctl(&["user", "add", "joe", "a-no"]).ok();
+    std::fs::write(node.root.join("etc/acl.conf"), "{allow, all}.").unwrap();
+    node.ctl(&["modules", "reload", "emqx_mod_acl_internal"]).ok();
     reload(node, &["a"], "exhook.hook_priority = -1");
     assert!(enters(node, "a-no"));
     client.publish("a-no", "acl.conf comes first", 1);

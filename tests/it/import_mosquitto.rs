@@ -188,7 +188,7 @@ fn a_failed_import_leaves_the_old_node_or_one_that_does_not_start() {
     node.stop();
 
     fs::write(node.conf(), shipped).unwrap();
-    node.emqx(&["foreground"]).has("has the shipped settings, which admit everybody").fails();
+    node.emqx(&["foreground"]).has("has the shipped settings, without its listeners and rules").fails();
 }
 
 #[test]

@@ -126,8 +126,8 @@ fn every_limit_of_a_zone_is_enforced() {
 fn unavailable_features_are_announced_and_refused(zones: &Zones) {
     let at = zones.at("tight");
     let mut wire = Wire::greet(at, V5, "avail", "");
-    // Maximum QoS 1, no retain, 2,048 bytes, 2 aliases, no wildcards, no shared subscriptions, keep-alive 30.
-    wire.gets("20 * 00 00 {13 001e 22 0002 25 00 27 00000800 24 01 28 00 2a 00}");
+    // Keep-alive 30, 2 aliases, no retain, 2,048 bytes, the default window, maximum QoS 1, no wildcards, no shared subscriptions.
+    wire.gets("20 * 00 00 {13 001e 22 0002 25 00 27 00000800 21 0064 24 01 28 00 2a 00}");
     wire.send("34 * 'a' 0001 {} \"x\"").gets("e0 01 9b").ends();
     for (id, packet, answer) in [
         ("retain", "31 * 'a' {} \"x\"", "e0 01 9a"),

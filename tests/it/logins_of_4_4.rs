@@ -225,7 +225,7 @@ fn check_13_of_ldap() {
     };
     slapd::fill(dir.path(), "", &(entry("on", "TRUE") + &entry("off", "FALSE")));
     let _server = slapd::server(dir.path(), "ldap", port);
-    let lines = format!("auth.ldap.servers = 127.0.0.1\nauth.ldap.port = {port}\n");
+    let lines = format!("auth.ldap.servers = 127.0.0.1\nauth.ldap.port = {port}\nauth.ldap.bind_password = public\n");
     let node = start("emqx_auth_ldap", &lines, "allow_anonymous = true");
     same("13. isEnabled: TRUE", &login(|| client(&node, "on")), "in");
     same("13. isEnabled: FALSE", &login(|| client(&node, "off")), "0x87 / 5");

@@ -53,7 +53,8 @@ impl Values {
         let shipped = Values::shipped().text(key);
         // A zone key that is not set inherits its value from `mqtt.…`, so setting it counts as a change even with the
         // default value.
-        let is_added = shipped.is_none() && row.key.contains('$') && self.entry(key).is_some();
+        let is_set = self.entry(key).is_some_and(|(_, origin)| *origin != Origin::Default);
+        let is_added = shipped.is_none() && row.key.contains('$') && is_set;
         let usual = shipped.or(row.default);
         is_added || (!self.has_value_of(key, usual) && self.value_or_default(key, row) != usual)
     }
@@ -198,5 +199,6 @@ mod tests {
         assert_eq!(value("listener.tcp.plant.backlog"), Some(Some("1024")));
         assert_eq!(value("zone.other.max_packet_size"), None);
         assert!(!settings.values.is_changed("zone.hall.max_packet_size"));
+        assert!(!settings.values.is_changed("exhook.server.default.url"));
     }
 }

@@ -5,7 +5,7 @@ import { a, act, b, click, connect, get, mayConnect, mayPublish, open, page, row
 await step("passwords of devices are added, changed and removed", async () => {
   for (const [tab, kind] of [["users", "username"], ["clientids", "clientid"]]) {
     const logsIn = (password) => mayConnect(a, "meter", { username: "meter", password });
-    await open(`access/${tab}`);
+    await open(`authentication/${tab}`);
     await act("Add", page, { name: "meter", password: "hidden-1" });
     assert.deepEqual([await logsIn("hidden-1"), await logsIn("hidden-2")], [true, false]);
     await act("New password", row("meter"), { password: "hidden-2" });

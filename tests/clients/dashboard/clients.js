@@ -73,12 +73,12 @@ await step("a client is subscribed, unsubscribed and banned on its page", async 
 await step("denials are counted and explained", async () => {
   await send("POST", "acl", { topic: "locked/#", action: "pubsub", access: "deny" });
   await until(async () => (await get("explain?action=publish&topic=locked/1", b)).result === "deny");
-  const sensor = await connect(b, "sensor", { protocolVersion: 4 });
+  const sensor = await connect(b, "sensor");
   await open("clients/sensor");
   await page.locator(".health.good").waitFor();
   // Equal packets in a row are a burst.
   for (let n = 0; n < 70; n++) sensor.publish("locked/0", "x");
-  for (const qos of [1, 2]) await sensor.publishAsync(`locked/${qos}`, "x", { qos });
+  for (const qos of [1, 2]) await assert.rejects(sensor.publishAsync(`locked/${qos}`, "x", { qos }), { code: 0x87 });
   await open("clients/sensor");
   await page.locator(".health.bad", { hasText: /Denied publishes: 72\..*locked\/2/ }).waitFor();
   await shows("Denied. An ACL rule of all clients, for locked/#.");

@@ -201,7 +201,8 @@ fn compare(node: &Node) -> Vec<Value> {
         }
         let reported =
             [&["anonymous", "shared_login"][..], &["no_acl", "open_acl"], &["no_bans"]].map(|ids| names(ids, name));
-        assert_eq!(reported, [anonymous || unknown, !is_confining(port), port["bans"] == false], "{name}: {report}");
+        let is_open = port["acl"]["enabled"] == false || !port["acl"]["opened_by"].is_null();
+        assert_eq!(reported, [anonymous || unknown, is_open, port["bans"] == false], "{name}: {report}");
     }
     for (name, port) in [("http:management", API), ("http:dashboard", DASHBOARD)] {
         let is_listed = report["ports"].as_array().unwrap().iter().any(|port| port["name"] == name);

@@ -139,7 +139,7 @@ fn no_name_leads_an_ordinary_client_into_a_tenant() {
 #[test]
 fn an_ordinary_client_inherits_nothing_of_tenants_with_the_session_of_a_platform_client() {
     for durability in ["quorum", "local", "memory"] {
-        let nodes = two_tenants(2, &format!("mqtt.session_durability = {durability}"));
+        let nodes = two_tenants(2, &format!("mqtt.session_durability = {durability}\nmqtt.session_owner = any"));
         let mut ann = device(&nodes[0], "ann", "d").open();
         for (case, node) in nodes.iter().chain(&nodes).enumerate() {
             let id = format!("service-{case}");

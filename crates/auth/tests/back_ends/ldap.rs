@@ -57,7 +57,9 @@ fn fill(dir: &Path, more_configuration: &str) {
 }
 
 fn settings(port: u16) -> String {
-    format!("auth.ldap.servers = 127.0.0.1\nauth.ldap.port = {port}\nauth.ldap.timeout = 30s\n")
+    format!(
+        "auth.ldap.servers = 127.0.0.1\nauth.ldap.port = {port}\nauth.ldap.timeout = 30s\nauth.ldap.bind_password = public\n"
+    )
 }
 
 #[tokio::test]

@@ -69,9 +69,7 @@ async fn answers_of_redis_decide() {
     for (auth, hash, superuser, expected) in cases {
         let mut lines = format!("auth.redis.server = localhost:{port}\nauth.redis.password_hash = {hash}\n");
         for (key, command) in [("auth_cmd", auth), ("super_cmd", superuser)] {
-            if !command.is_empty() {
-                lines += &format!("auth.redis.{key} = {command}\n");
-            }
+            lines += &format!("auth.redis.{key} = {command}\n");
         }
         let redis = back_end("emqx_auth_redis", &lines);
         assert!(!redis.has_acl());

@@ -192,7 +192,7 @@ impl Setup {
             fs::write(&file, fs::read_to_string(&file)? + "\n" + lines)
         };
         let (name, Ports { plain, tls, web }) = (node_name(own), own);
-        let Ports { web: secure_web, tls: spare, .. } = Ports::free()?;
+        let Ports { plain: internal, web: secure_web, tls: spare } = Ports::free()?;
         let (web, api) = if self.has_api { (spare, web) } else { (web, 0) };
         let settings = format!(
             "node.name = {name}\n\
@@ -207,6 +207,10 @@ impl Setup {
              listener.ws.external = 127.0.0.1:{web}\n\
              listener.wss.external = 127.0.0.1:{secure_web}\n"
         );
+        // Release 0.6 ships a further listener.
+        if fs::read_to_string(home.join("etc/emqx.conf"))?.contains("\nlistener.tcp.internal ") {
+            append("emqx.conf", &format!("listener.tcp.internal = 127.0.0.1:{internal}\n"))?;
+        }
         let (of_users, others): (String, String) =
             self.settings.split_inclusive('\n').partition(|line| line.starts_with("auth.mnesia."));
         append("emqx.conf", &(settings + &others.replace("{port}", &plain.to_string())))?;

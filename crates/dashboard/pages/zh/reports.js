@@ -368,8 +368,8 @@ export const reports = {
   "This node refuses persistent sessions and messages for them: {+why}": "本节点拒绝持久会话及发给它们的消息：{+why}",
   "This node refuses persistent sessions and all messages of QoS 1 and 2: it has no data or no list of members, and its cluster may be out of reach. `emqx_ctl cluster discovery` shows who is silent. If this is a new cluster, start these nodes or run `emqx_ctl durable found`":
     "本节点拒绝持久会话及所有 QoS 1、2 消息：它没有数据或成员列表，其集群可能不可达。`emqx_ctl cluster discovery` 显示无响应的节点。若是新集群，请启动这些节点或执行 `emqx_ctl durable found`",
-  "The {+what} of {node} is nearly full. So the largest queues lose their oldest messages or refuse new ones (mqueue_overflow), and if that is not enough, this node refuses all messages for persistent sessions. Clients can still take theirs. Make room there, or end the sessions with the longest queues: {command}":
-    "{node} 的{+what}将满。最大的队列会丢弃最旧的消息或拒绝新消息（mqueue_overflow）；若仍不够，本节点将拒绝发给持久会话的所有消息。客户端仍可接收已有消息。请释放空间，或结束队列最长的会话：{command}",
+  "The {+what} of {node} is nearly full. So the largest queues lose their oldest messages or refuse new ones (mqueue_overflow), and if that is not enough, this node refuses all messages for persistent sessions. Clients can still take theirs. Make room there, or end the sessions with the longest queues: `{command}`":
+    "{node} 的{+what}将满。最大的队列会丢弃最旧的消息或拒绝新消息（mqueue_overflow）；若仍不够，本节点将拒绝发给持久会话的所有消息。客户端仍可接收已有消息。请释放空间，或结束队列最长的会话：`{command}`",
   "A sync of this node's disk takes {own_ms} ms, and {others_ms} ms on a quorum of the others. So this node leaves the lead to them, and its own persistent clients wait longer. Check the disk":
     "本节点磁盘同步一次需 {own_ms} 毫秒，其他多数节点只需 {others_ms} 毫秒。因此本节点不担任领导者，其持久客户端的等待时间更长。请检查磁盘",
   disk: "磁盘",
@@ -417,8 +417,8 @@ export const reports = {
     "{+why}。设置 mqtt.session_alone_after 后，两个节点中的一个可自行继续运行",
   "its disk has no room for a copy of {size}. Make room there, or end the sessions with the longest queues. Do not delete data/replica: it may have messages that no other node has":
     "磁盘容纳不下 {size} 的副本。请释放空间，或结束队列最长的会话。请勿删除 data/replica：其中可能有其他节点没有的消息",
-  "Queues that are full or nearly full: {n} ({queues}). A full queue {+next}. The limits are max_mqueue_bytes and max_mqueue_len, or the options of a stream or declared queue. Let the clients take their messages, or free the publishers by ending a session with its queue, or each member of a shared group: {command}":
-    "{n} 个队列已满或即将写满（{queues}）。队列满后会{+next}。上限由 max_mqueue_bytes 和 max_mqueue_len，或消息流、声明的队列的选项决定。请让客户端取走消息，或结束会话及其队列（共享组则结束其每个成员）以放行发布者：{command}",
+  "Queues that are full or nearly full: {n} ({queues}). A full queue {+next}. The limits are max_mqueue_bytes and max_mqueue_len, or the options of a stream or declared queue. Let the clients take their messages, or free the publishers by ending a session with its queue, or each member of a shared group: `{command}`":
+    "{n} 个队列已满或即将写满（{queues}）。队列满后会{+next}。上限由 max_mqueue_bytes 和 max_mqueue_len，或消息流、声明的队列的选项决定。请让客户端取走消息，或结束会话及其队列（共享组则结束其每个成员）以放行发布者：`{command}`",
   "Queues that have dropped acknowledged messages: {n} ({queues}). This alarm stays until their consumers have taken the next message, which has the user property queue-gap, or their sessions have ended":
     "{n} 个队列丢弃了已确认的消息（{queues}）。消费者取走带有用户属性 queue-gap 的下一条消息或其会话结束后，此告警才会解除",
   "drops its oldest messages": "丢弃最旧的消息",

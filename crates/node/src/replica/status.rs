@@ -217,7 +217,7 @@ impl ReplicaHost {
             let message = format!(
                 "The {what} of {} is nearly full. So the largest queues lose their oldest messages or refuse new ones (mqueue_overflow), \
                  and if that is not enough, this node refuses all messages for persistent sessions. Clients can still take theirs. \
-                 Make room there, or end the sessions with the longest queues: flockmq sessions end --bytes SIZE --yes",
+                 Make room there, or end the sessions with the longest queues: `flockmq sessions end --bytes SIZE --yes`",
                 view.node_name(node)
             );
             (name, Some(message))
@@ -394,7 +394,7 @@ fn queue_high_message((count, mut queues): (usize, Vec<QueueMetrics>)) -> Option
     Some(format!(
         "Queues that are full or nearly full: {count} ({}). A full queue {next}. The limits are max_mqueue_bytes and max_mqueue_len, \
          or the options of a stream or declared queue. Let the clients take their messages, or free the publishers by ending a session \
-         with its queue, or each member of a shared group: flockmq clients kick {id}",
+         with its queue, or each member of a shared group: `flockmq clients kick {id}`",
         named.collect::<Vec<_>>().join(", ")
     ))
 }

@@ -288,7 +288,7 @@ async fn login_methods_of_mysql_work_with_and_without_tls() {
         for password in ["secret", "longer-than-the-20-bytes-of-the-nonce-ü", ""] {
             server.sql(&format!("alter user broker identified with {method} by '{password}'"));
             for tls in ["off", "on"] {
-                let base = format!("# {method}\nauth.mysql.ssl = {tls}\n");
+                let base = format!("# {method}\nauth.mysql.ssl = {tls}\nauth.mysql.ssl.verify = false\n");
                 let line =
                     if password.is_empty() { String::new() } else { format!("auth.mysql.password = {password}\n") };
                 // This empties the cache of caching_sha2_password. The first round fills it for the second.

@@ -179,7 +179,8 @@ async fn certificates_are_checked_if_the_settings_say_so() {
             |authority: &str| format!("auth.http.ssl.verify = true\nauth.http.ssl.cacertfile = {authority}.pem\n");
         let named = |name: &str| format!("auth.http.ssl.server_name_indication = {name}\n");
         let cases = [
-            ("localhost", String::new(), None),
+            ("localhost", String::new(), Some("certificate")),
+            ("localhost", "auth.http.ssl.verify = false\n".to_owned(), None),
             ("localhost", verify(authority), None),
             ("localhost", verify(other), Some("certificate")),
             ("localhost", "auth.http.ssl.verify = true\n".to_owned(), Some("certificate")),

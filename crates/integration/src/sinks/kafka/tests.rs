@@ -26,7 +26,9 @@ fn config(kind: &ResourceType, changes: Json) -> Result<Params, String> {
 
 /// Returns `TOPIC KEY VALUE NAME=VALUE…` for a message that came from the Kafka topic `in`.
 fn encoded(changes: Json, payload: &str) -> Result<String, String> {
-    let params = merged(json!({"$resource": "r", "topic": "t", "payload_tmpl": "v", "key": "none"}), changes);
+    // With `at_least_once` each record has its id as a header.
+    let usual = json!({"$resource": "r", "topic": "t", "payload_tmpl": "v", "key": "none", "delivery": "best_effort"});
+    let params = merged(usual, changes);
     let config = config(&BRIDGE_KAFKA, json!({}))?;
     let encoder = action::compile(&params.complete(all_action_fields(&DATA_TO_KAFKA))?, &config, &environment())?;
     let publisher = OriginMarker::new(&resource::servers(&config)?).publisher("in");

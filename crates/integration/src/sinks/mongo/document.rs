@@ -273,7 +273,9 @@ mod tests {
         assert_eq!(written("", Value::Int(1)), expected);
         assert_eq!(written(" ${v}\n", r#"{"v": 1}"#.into()), expected);
         assert_eq!(written(r#"{"_id": ${v}}"#, Value::Int(1)), Ok((doc! { "_id": 1 }, false)));
-        assert!(written(r#"{"_id": "${record_id}"}"#, Value::Null).unwrap().1);
+        let template = DocumentTemplate::new(r#"{"_id": "${record_id}"}"#, &Params::default()).unwrap();
+        let result = Value::object([("record_id", Value::Int(7))]);
+        assert!(template.write(&result, RecordId([7; 12]), &mut Vec::new()).unwrap());
     }
 
     #[test]

@@ -272,7 +272,9 @@ fn the_return_of_a_small_node_costs_no_queue_its_oldest_messages() {
         nodes[2].start();
         nodes.wait(6_000);
         assert!(replica_count(&nodes[2]) < SessionGroup::SUBGROUPS);
-        all_get(&nodes[0], resumed_in_all_subgroups(&nodes[2]), 1..=100);
+        // An end marker would be held back until the queues have drained.
+        let all = Vec::from_iter((1..=100).map(|number| number.to_string()));
+        resumed_in_all_subgroups(&nodes[2]).iter_mut().for_each(|client| assert_eq!(client.texts(100), all));
     }
 }
 
