@@ -46,6 +46,7 @@ impl Zones {
             ("loose.max_mqueue_len", "3"),
             ("loose.mqueue_store_qos0", "false"),
             ("loose.mqueue_priorities", "p/high=9,p/low=1"),
+            ("loose.mqueue_default_priority", "lowest"),
             ("loose.max_awaiting_rel", "2"),
             ("loose.keepalive_backoff", "0.6"),
             ("paced.quota.conn_messages_routing", "2,1m"),

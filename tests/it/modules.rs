@@ -15,6 +15,7 @@ fn each_plugin_and_module_is_switched_at_once_and_stays_so_after_a_restart() {
     let mut node = Node::new();
     configure(&node, "emqx_prometheus", &format!("prometheus.push.gateway.server = http://127.0.0.1:{}", node.port(6)));
     configure(&node, "emqx_auth_jwt", "auth.jwt.secret = secret-of-the-test");
+    configure(&node, "emqx_web_hook", &format!("web.hook.url = http://127.0.0.1:{}", node.port(6)));
     // The shipped files name ports that are not this test's.
     configure(&node, "emqx_exhook", "");
     for (plugin, line) in [

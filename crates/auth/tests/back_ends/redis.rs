@@ -63,13 +63,15 @@ async fn answers_of_redis_decide() {
         ("HMGET mqtt_user:%u password salt", "plain", "", ["NotAuthorized", "unknown", "in"]),
         ("HMGET mqtt_user:%u password salt", "salt,plain", "", ["NotAuthorized", "unknown", "fault"]),
         ("HMGET mqtt_user:%u password salt", "sha256,salt", "", ["NotAuthorized", "unknown", "fault"]),
-        ("", "plain", "", ["unknown", "unknown", "unknown"]),
+        ("", "plain", "EXISTS mqtt_user:%u", ["unknown", "unknown", "unknown"]),
         ("NONSENSE %u", "plain", "", ["fault", "fault", "fault"]),
     ];
     for (auth, hash, superuser, expected) in cases {
         let mut lines = format!("auth.redis.server = localhost:{port}\nauth.redis.password_hash = {hash}\n");
         for (key, command) in [("auth_cmd", auth), ("super_cmd", superuser)] {
-            lines += &format!("auth.redis.{key} = {command}\n");
+            if !command.is_empty() {
+                lines += &format!("auth.redis.{key} = {command}\n");
+            }
         }
         let redis = back_end("emqx_auth_redis", &lines);
         assert!(!redis.has_acl());

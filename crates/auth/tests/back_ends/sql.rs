@@ -14,10 +14,6 @@ async fn check_login(plugin: &str, mut lines: String, queries: [&str; 2], client
     for (key, query) in ["auth_query", "super_query"].iter().zip(queries).filter(|(_, query)| !query.is_empty()) {
         lines += &format!("{prefix}.{key} = {query}\n");
     }
-    if !lines.contains("_query") {
-        // Without any query, the standard ones would count.
-        lines += &format!("{prefix}.auth_query =\n");
-    }
     let database = back_end(plugin, &lines);
     assert!(!database.has_acl());
     for _ in 0..2 {

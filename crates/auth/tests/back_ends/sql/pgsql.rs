@@ -86,7 +86,7 @@ async fn answers_of_postgresql_decide() {
         ("select password from missing", "plain", "", "relation \"missing\" does not exist"),
         ("select password from mqtt_user where username = %u", "plain", "", "syntax error"),
         ("select repeat('p', 9) from generate_series(1, 1000000)", "plain", "", "more than 10000 rows"),
-        ("", "plain", "", "unknown"),
+        ("", "plain", "select true as is_superuser", "unknown"),
     ] {
         let lines = format!("{}auth.pgsql.pool = 1\nauth.pgsql.password_hash = {hash}\n", settings(server.port));
         check_login(PLUGIN, lines, [auth, superuser], &known, expected).await;
