@@ -24,7 +24,7 @@ run_pages 15 "$guide/mqtt-features.md"
 until_ok 60 grep -qx open valve.txt || die "the exclusive subscriber did not get its message"
 
 echo "-- authentication, ACL and bans"
-bin/flockmq conf set allow_anonymous=auto acl_nomatch=auto
+bin/flockmq conf set allow_anonymous=auto
 # An export of EMQ X 4.4: the user joe with the password `public`, salted and hashed by SHA-256.
 cat >emqx-export.json <<'T'
 {"version": "4.4",
@@ -32,4 +32,7 @@ cat >emqx-export.json <<'T'
    "password": "c2FsdGYyZWY3ZjlhZWRiMmMzYjUwNDBiYzE2NjkxYTExNzc3NThhOTJhZDkxZTFlZTc3NzcwMjE1YTMzMmJmNjA5OWY="}],
  "acl_mnesia": [{"type": "username", "type_value": "joe", "topic": "plant/joe/#", "action": "pub", "access": "allow", "created_at": 1}]}
 T
-run_pages 26 "$guide"/{authentication,acl,bans}.md
+run_pages 13 "$guide/authentication.md"
+# Before this, the import would print a warning with the clients of the earlier examples.
+bin/flockmq conf set acl_nomatch=auto
+run_pages 13 "$guide"/{acl,bans}.md

@@ -40,7 +40,6 @@ for h in s1 s2; do
 		node { name = "emqx@$h.emqx.io", cookie = cookie-of-the-lab, data_dir = data }
 		dashboard { listeners.http.bind = 18083, default_password = secret-of-the-lab }
 		authorization.cache.ttl = 1h
-		mqtt.max_mqueue_len = 1000
 		gateway.stomp { listeners.tcp.default.bind = 61613, authentication { mechanism = password_based, backend = built_in_database } }
 		flockmq.cluster.join_wait = 1ms
 	T

@@ -35,6 +35,8 @@ OPAQUE = re.compile(r"\.(details|digests|problems|clock_skew_ms|log_size|largest
 FLEETING = {"untold_nodes", "oldest_queue"}
 # A manifest has only the parameters that the user gave. Releases before 0.7 added the defaults.
 PARAMETERS, GIVEN = re.compile(r"\.data\.(resources\[\]\.config|rules\[\]\.actions\[\]\.params)"), {"url", "$resource"}
+# EMQX 5 has the word `infinity` for no limit, which is the default of this number since 0.7.
+UNLIMITED = re.compile(r".*\.mqtt\.max_mqueue_len:n")
 # Seconds for which a request is repeated while its answer lacks something: in the test, and in a recording.
 PATIENCE, RECORDING_PATIENCE = 90, 12
 
@@ -62,6 +64,7 @@ def shape_of(value: Any, place: str = "", name: str = "") -> Shape:
 def missing(recorded: Shape, shape: Shape) -> list[str]:
     """Returns the recorded fields that an answer lacks, or has with another type."""
     present = shape | {(place, name, "?") for place, name, _ in shape}
+    present |= {(place, name, "n") for place, name, _ in shape if UNLIMITED.match(f"{place}.{name}:n")}
     return sorted(f"{place}.{name}:{kind}" for place, name, kind in recorded - present)
 
 
