@@ -1,5 +1,5 @@
 # Three nodes as one cluster, with MQTT on the ports 1883, 2883 and 3883 of this host. Programs on this host reach the HTTP API on the
-# ports 8081 and 18083, after `docker compose exec emqx1 emqx_ctl mgmt secret admin NEW-SECRET` or `… admins passwd admin NEW-PASSWORD`.
+# ports 8081 and 18083, after `docker compose exec emqx1 flockmq mgmt insert ID NAME` or `… admins password`.
 #
 #   export EMQX_NODE_COOKIE=$(openssl rand -hex 16)     # keep it: a node needs the cookie of the others
 #   docker compose up --detach --wait

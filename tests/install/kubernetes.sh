@@ -233,6 +233,7 @@ members emqx-0 emqx-1 emqx-2
 passes emqx-0 emqx-2
 ! grep "login_key_file.* is not used" "$DIR"/emqx-?.log || fail "a pod cannot read its login key"
 # A password that one pod gets counts in all of them, for requests from outside, too.
+in_pod emqx-0 exec emqx_ctl mgmt insert admin admin
 in_pod emqx-0 exec emqx_ctl mgmt secret admin a-secret
 until_ok 10 $NET exec cli curl -fsS -u admin:a-secret "http://$(fqdn "" emqx-2):8081/api/v4/brokers"
 client pub emqx-0 -t state -r -m one

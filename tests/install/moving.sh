@@ -13,7 +13,7 @@ cp deploy/packages/deb/preinst "$INSTALLATION/bin/emqx" "$DIR/"
 old_settings() {
 	mkdir -p "$1/certs"
 	cp -R release/etc/. "$1"
-	sed -Ei '/^mqtt.session_|max_mqueue_bytes/d; s/(max_mqueue_len =) 0/\1 1000/' "$1/emqx.conf"
+	printf '%s\n' 'allow_anonymous = true' 'acl_nomatch = allow' 'zone.external.max_mqueue_len = 1000' >>"$1/emqx.conf"
 	find "$1" -name '*.conf' -exec sed -Ei 's#((= |")etc)/#\2/etc/emqx/#; s#= data(/|$)#= /var/lib/emqx\1#; s#= log(/|$)#= /var/log/emqx\1#' {} +
 	openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=localhost \
 		-keyout "$1/certs/key.pem" -out "$1/certs/cert.pem" 2>/dev/null

@@ -86,7 +86,8 @@ class Bridges(Installation):
             there.subscribe("#", 0x22)
             yield "topics", received(here, there, topics, "sensors/end"), ["sensors/a", "sites/1/a/b", "bare", "one/there"]
             for topic in "slow/a", "sensors/a", "both/a":
-                for qos in 0, 2:
+                # Our bridge sends QoS 0 as QoS 1, to learn that it has arrived.
+                for qos in 1, 2:
                     here.publish(topic, "x", qos)
                     yield f"{topic} with QoS {qos}", str(there.message())
 

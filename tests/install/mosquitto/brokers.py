@@ -64,7 +64,8 @@ def mosquitto(conf="mosquitto.conf"):
 
 def flockmq():
     log = Path("node.log")
-    return process(["node/bin/emqx", "foreground"], log, lambda _: " is running now!" in log.read_text())
+    # Some questions look into the session of another user, as Mosquitto allows.
+    return process(["env", "EMQX_MQTT__SESSION_OWNER=any", "node/bin/emqx", "foreground"], log, lambda _: " is running now!" in log.read_text())
 
 
 def takes_shipped_password(port):
