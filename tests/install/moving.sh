@@ -14,6 +14,7 @@ old_settings() {
 	mkdir -p "$1/certs"
 	cp -R release/etc/. "$1"
 	printf '%s\n' 'allow_anonymous = true' 'acl_nomatch = allow' 'zone.external.max_mqueue_len = 1000' >>"$1/emqx.conf"
+	echo 'retainer.storage_type = ram' >>"$1/plugins/emqx_retainer.conf"
 	find "$1" -name '*.conf' -exec sed -Ei 's#((= |")etc)/#\2/etc/emqx/#; s#= data(/|$)#= /var/lib/emqx\1#; s#= log(/|$)#= /var/log/emqx\1#' {} +
 	openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=localhost \
 		-keyout "$1/certs/key.pem" -out "$1/certs/cert.pem" 2>/dev/null

@@ -235,8 +235,9 @@ is_gone
 after_4_4() {
 	inside systemctl start emqx
 	edit node.name mine@127.0.0.1
-	# The file of 4.4 has this line.
+	# The file of 4.4 has these lines.
 	edit allow_anonymous true
+	edit acl_nomatch allow
 	inside sed -i '/recon/d' /var/lib/emqx/loaded_plugins
 	"$@"
 	serves mine
