@@ -11,6 +11,18 @@ fn without_a_majority_a_change_acts_on_its_node_and_its_command_fails() {
     let mut nodes = quorum_with(3, |node| node.set("mqtt.session_quorum_wait", "1s"));
     nodes[2].ctl(&["conf", "set", "dashboard.api_v5", "on"]).ok();
     nodes[2].ctl(&["users", "add", "leaver", "secret"]).ok();
+    let keeps = |topic| {
+        format!(
+            r#"{{"name": "republish", "params": {{"target_topic": "{topic}", "target_qos": 1, "target_retain": true}}}}"#
+        )
+    };
+    nodes[2]
+        .ctl(&["rules", "create", r#"SELECT * FROM "reading""#, &format!("[{}, {}]", keeps("last/1"), keeps("last/2"))])
+        .ok();
+    until("the rule runs", || {
+        assert!(nodes[2].client("p").publish_with("reading", "20", 1, true, vec![]) < 0x80);
+        nodes[2].retained().contains(&"last/2".to_owned())
+    });
     nodes[0].kill();
     nodes[2].ctl(&["users", "add", "ann", "secret"]).ok();
     nodes[1].kill();
@@ -53,6 +65,7 @@ fn without_a_majority_a_change_acts_on_its_node_and_its_command_fails() {
     node.ctl(&["banned", "list"]).has("intruder");
     node.flockmq(&[&apply[..], &["--dry-run"]].concat()).ok();
     assert_eq!(node.client("p").publish_with("setpoint", "25", 1, true, vec![]), 0x97);
+    assert_eq!(node.client("p").publish_with("reading", "25", 1, false, vec![]), 0x97, "a rule retains it");
     until("an alarm says so", || has_alarm(node, "sessions_no_quorum"));
     let body = r#"{"topic": "by/api", "payload": "25", "qos": 1, "retain": true}"#;
     assert_eq!(send(node, API, "admin:public", "POST /api/v4/mqtt/publish", body).json()["message"], "busy");

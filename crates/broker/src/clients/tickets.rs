@@ -35,6 +35,8 @@ struct OpenTicket {
     holds: u32,
     error: Option<Reason>,
     deferred: Option<DeferredAck>,
+    /// The ticket that waits for the end of this one.
+    next: Option<Ticket>,
 }
 
 impl Tickets {
@@ -47,8 +49,16 @@ impl Tickets {
             return ticket;
         }
         self.issued += 1;
-        let key = self.open.insert(OpenTicket { number: self.issued, holds: 1, error: None, deferred: None });
+        let key =
+            self.open.insert(OpenTicket { number: self.issued, holds: 1, error: None, deferred: None, next: None });
         Ticket(self.issued << 32 | key as u64)
+    }
+
+    /// Returns a ticket that waits for both. It is `later`, if that exists.
+    pub(crate) fn join(&mut self, earlier: Option<Ticket>, later: Option<Ticket>) -> Option<Ticket> {
+        let (Some(earlier), Some(later)) = (earlier, later) else { return earlier.or(later) };
+        self.entry(earlier).expect("tickets are joined before their first release").next = Some(later);
+        Some(self.add_hold(Some(later)))
     }
 
     /// True if a ticket still waits for at least one operation.
@@ -71,8 +81,16 @@ impl Tickets {
         if entry.holds > 0 {
             return None;
         }
-        let OpenTicket { error, deferred, .. } = self.open.remove(slab_key(ticket));
-        deferred.map(|deferred| DeferredAck { reason: error.unwrap_or(deferred.reason), ..deferred })
+        let OpenTicket { error, deferred, next, .. } = self.open.remove(slab_key(ticket));
+        match next {
+            Some(next) => self.release_joined(next, error),
+            None => deferred.map(|deferred| DeferredAck { reason: error.unwrap_or(deferred.reason), ..deferred }),
+        }
+    }
+
+    #[cold]
+    fn release_joined(&mut self, ticket: Ticket, error: Option<Reason>) -> Option<DeferredAck> {
+        self.release(ticket, error.unwrap_or(Reason::Success))
     }
 
     /// Removes a ticket, whatever it still waits for. The caller has to answer the client.

@@ -44,6 +44,8 @@ pub(crate) enum ObserverOutcome {
     Done,
     /// The acknowledgement waits for an observer.
     Held,
+    /// It waits for the retained messages that observers have derived.
+    Retained,
     /// A sink buffer has refused the message's record, so no subscriber gets the message.
     Refused,
 }

@@ -30,6 +30,9 @@ pub(crate) struct PublishSource {
     /// The client that the will belongs to, if the message is a will.
     pub(crate) will_of: Option<OwnedProfile>,
     pub(crate) recording: RecordingOutcome,
+    /// The wait for the retained message that an observer derives from a client's PUBLISH, and the ticket of all such messages.
+    pub(super) follow_up_wait: Option<crate::RetainedWait>,
+    pub(super) follow_up_ticket: Option<crate::Ticket>,
     pub(super) late_input: Option<super::late_input::LateInput>,
 }
 

@@ -1,7 +1,7 @@
 //! The observers of a published message: their follow-up messages, their records, and their hold on its acknowledgement.
 
 use mqtt::session::AckTicket;
-use mqtt::{MessageRef, Now};
+use mqtt::{MessageRef, Now, QoS};
 use replica::PublishOrigin;
 
 use super::dispatch::{ObserverOutcome, Recipients};
@@ -27,12 +27,14 @@ impl Shard {
             return (ObserverOutcome::Done, false);
         }
         let qos = if self.clients.is_qos_lowered(from, message, &self.source) { self.source.qos } else { message.qos };
+        self.source.follow_up_ticket = None;
         let follow_up = |shard: &mut Shard| {
             shard.sessions.keep_records_with_packet_id(from, qos, &mut shard.source);
             shard.publish_follow_ups(from, fx)
         };
         match self.with_records_required(PublishOrigin::Client(qos), follow_up) {
             Ok(has_published) if self.source.recording.wants_hold => (ObserverOutcome::Held, has_published),
+            Ok(_) if self.source.follow_up_ticket.is_some() => (ObserverOutcome::Retained, true),
             Ok(has_published) => (ObserverOutcome::Done, has_published),
             Err(reason) => {
                 self.reporter().record_drop(from, message, reason, fx);
@@ -57,14 +59,17 @@ impl Shard {
     ) {
         let State::Connected { conn, session } = &self.clients[slot].state else { return };
         let (conn, has_many) = (*conn, session.has_many_pending_acks());
+        if matches!(recipients.observed, ObserverOutcome::Held | ObserverOutcome::Retained) {
+            ticket = self.tickets.join(self.source.follow_up_ticket.take(), ticket);
+        }
         match recipients.observed {
-            ObserverOutcome::Done => {}
+            ObserverOutcome::Done | ObserverOutcome::Retained => {}
             ObserverOutcome::Refused => return self.clients.refuse_publish(slot, conn, ack, fx),
             ObserverOutcome::Held => fx.pass_ticket_to_observers(*ticket.insert(self.tickets.add_hold(ticket))),
         }
         let reason = recipients.reason(ack.qos());
         self.answer_when_kept(PublishAnswer { slot, conn, ack, reason, ticket, mark }, now, fx);
-        if has_many && recipients.observed == ObserverOutcome::Held {
+        if has_many && recipients.observed != ObserverOutcome::Done {
             fx.pause(conn);
         }
     }
@@ -80,8 +85,14 @@ impl Shard {
         let mut has_published = false;
         fx.drain_records(|records| self.log_records(records));
         while let Some(message) = fx.next_follow_up(cause) {
-            let mark = self.sessions.publish_mark();
-            self.publish_local(&message.view(), fx);
+            let (mark, message) = (self.sessions.publish_mark(), message.view());
+            if let (true, Some(slot), PublishOrigin::Client(qos)) = (message.retain, client, self.source.recording.root)
+                && qos.min(message.qos) > QoS::AtMostOnce
+            {
+                self.source.follow_up_wait = Some(self.sessions.retained_wait(&self.clients[slot], qos, fx));
+            }
+            self.publish_local(&message, fx);
+            self.source.follow_up_wait = None;
             self.sessions.keep_follow_up_with_packet_id(mark, &self.clients, &self.subscriptions, &mut self.source);
             fx.drain_records(|records| self.log_records(records));
             has_published = true;

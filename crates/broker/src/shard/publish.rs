@@ -310,7 +310,13 @@ impl Shard {
         let mut cache = self.buffers.take_encode_cache();
         let at = end.and_then(|end| will_stamp(message, end, fx));
         let (ticket, retained) = if message.retain {
-            self.retain(message, at, self.sessions.own_retained_wait(&self.source, &self.settings, fx), &mut cache, fx)
+            let of_client = self.source.follow_up_wait.take();
+            let wait = of_client.unwrap_or_else(|| self.sessions.own_retained_wait(&self.source, &self.settings, fx));
+            let (ticket, stamp) = self.retain(message, at, wait, &mut cache, fx);
+            if of_client.is_some() {
+                self.source.follow_up_ticket = self.tickets.join(self.source.follow_up_ticket, ticket);
+            }
+            (ticket, stamp)
         } else {
             (None, None)
         };
