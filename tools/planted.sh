@@ -8,7 +8,7 @@
 # sources. A patch begins with a description and these fields:
 #
 #   Check:   the check that has to fail
-#   Seeds:   the first seed, as a sum of constants of crates/sim/src/seeds.rs
+#   Seeds:   their kind, as `make sim SEED=` takes it
 #   Report:  optionally a text that the failure has to contain
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -21,16 +21,9 @@ trap 'rm -rf "$stage"' EXIT
 # field NAME FIELD
 field() { sed -n "s/^$2: //p" "$patches/$1.patch"; }
 
-# first_seed NAME
-first_seed() (
-	while read -r constant; do : $((constant)); done < <(sed -n 's/^pub const \(.*\): u64\( = .*[<+].*\);/\1\2/p' crates/sim/src/seeds.rs)
-	sum=$(field "$1" Seeds)
-	[[ $sum ]] && echo $((sum))
-)
-
 # Copies the sources to the stage, and applies the patches in turn.
 plant() {
-	local checks check name
+	local checks check kind name
 	checks=$(sed -n 's/^ *[A-Za-z]* = "\(.*\)",$/\1/p' crates/sim/src/violation.rs)
 	for check in $checks; do
 		grep -qx "Check: $check" "$patches"/*.patch || die "no planted fault has the check $check"
@@ -38,7 +31,9 @@ plant() {
 	cp -R Cargo.toml Cargo.lock crates release src "$stage"
 	for name in $all; do
 		grep -qxF "$(field "$name" Check)" <<<"$checks" || die "$name.patch names no check"
-		first_seed "$name" >/dev/null || die "$name.patch names no kind of seeds"
+		for kind in $(field "$name" Seeds | tr + ' ' | grep . || echo none); do
+			grep -qF "(\"$kind\", " crates/sim/src/seeds.rs || die "$name.patch names no kind of seeds"
+		done
 		grep -qF "crate::planted(\"$name\")" "$patches/$name.patch" || die "$name.patch lacks its switch"
 		git -C "$stage" apply "$patches/$name.patch" || die "$name.patch does not apply"
 	done
@@ -79,17 +74,18 @@ simulate() { PLANTED=$1 "$target/debug/examples/planted" --seed "$2" 2>&1 | grep
 
 # catch NAME : looks for a seed that fails the check with the fault, and passes without it.
 catch() {
-	local check report first seed outcome others=
-	check=$(field "$1" Check) report=$(field "$1" Report) first=$(first_seed "$1")
-	for ((seed = first; seed < first + ${SEEDS:-100}; seed++)); do
+	local check report kind number seed outcome others=
+	check=$(field "$1" Check) report=$(field "$1" Report) kind=$(field "$1" Seeds)
+	for ((number = 0; number < ${SEEDS:-100}; number++)); do
+		seed=$kind:$number
 		outcome=$(simulate "$1" $seed) && continue
 		if [[ $outcome == *" fails $check"* && $outcome == *"$report"* ]] && simulate "" $seed >/dev/null; then
-			echo "$1: caught by $check at try $((seed - first + 1)), seed $seed"
+			echo "$1: caught by $check at seed $seed"
 			return
 		fi
 		others+=" $(sed -n 's/^make sim SEED=[^ ]* fails \([a-z-]*\).*/\1/p' <<<"$outcome")"
 	done
-	echo "$1: NOT CAUGHT by $check in $((seed - first)) seeds from $first on${others:+; other failures:$others}"
+	echo "$1: NOT CAUGHT by $check in $number seeds of $kind${others:+; other failures:$others}"
 	return 1
 }
 
@@ -100,5 +96,5 @@ target=$(target_dir)
 build "$target/planted"
 missed=
 for name in ${*:-$all}; do catch "$name" || missed+=" $name"; done
-echo "To see a trace: PLANTED=NAME $target/debug/examples/planted --seed N"
+echo "To see a trace: PLANTED=NAME $target/debug/examples/planted --seed SEED"
 [[ -z $missed ]] || die "not caught:$missed"
