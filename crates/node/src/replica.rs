@@ -20,7 +20,7 @@ use control::replica::{JournalState, ReplicaDriver, ReplicaSettings, Resources};
 pub use control::replica::{Routes, disk_capacity, is_replication_enabled};
 use discovery::DiscoveryHandle;
 
-pub use journal::{Journal, OpenedSubgroups, back_up};
+pub use journal::{Journal, OpenedSubgroups, back_up, restore_ballast};
 use pool::TurnPool;
 pub(crate) use route_count::RouteCount;
 use status::ReplicaAlarmState;

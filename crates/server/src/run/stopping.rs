@@ -60,6 +60,7 @@ impl RunningNode {
                     }
                 }
                 disk.take().expect(ONCE).stop_by(deadline);
+                node::replica::restore_ballast(&settings.node.data_dir);
             }
         };
         let outcome = lifecycle::stop(node, show, run).await;

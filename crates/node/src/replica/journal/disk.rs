@@ -71,10 +71,8 @@ impl Disk {
         if disk_free < 2 * disk_reserve {
             self.remove_spare_files(|_| true);
             self.measure();
-        } else if let Ok(file) = fs::File::create_new(self.data_dir.join(BALLAST)) {
-            let bytes = BALLAST_BYTES.min(disk_reserve / 2);
-            // Ignore errors: file systems without `fallocate` simply have no ballast.
-            let _ = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes);
+        } else {
+            create_ballast(&self.data_dir, BALLAST_BYTES.min(disk_reserve / 2));
         }
     }
 
@@ -111,5 +109,21 @@ impl Disk {
     pub fn free_ballast_if_full(&self, error: &io::Error) -> bool {
         let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
         is_full && fs::remove_file(self.data_dir.join(BALLAST)).is_ok()
+    }
+}
+
+/// Keeps half of the last free space for the next start, which begins a new segment. The checkpoint of a stop may have used up the ballast.
+pub fn restore_ballast(data_dir: &Path) {
+    let free = platform::host::disk_space(data_dir).map_or(u64::MAX, |(free, _)| free);
+    if free < 2 * BALLAST_BYTES && data_dir.join(super::layout::DIR).exists() {
+        create_ballast(data_dir, free / 2);
+    }
+}
+
+/// Does nothing if the file exists.
+fn create_ballast(data_dir: &Path, bytes: u64) {
+    if let Ok(file) = fs::File::create_new(data_dir.join(BALLAST)) {
+        // Ignore errors: file systems without `fallocate` simply have no ballast.
+        let _ = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes);
     }
 }
