@@ -38,8 +38,9 @@ observe: mqtt cluster broker store config platform net auth node
 integration: mqtt cluster broker schemas rules pipeline store config platform net connectors auth node
 gateways: mqtt broker protocols config platform net auth node
 dashboard:
-admin: mqtt cluster broker config platform net auth security sso discovery emqx4 emqx5 dashboard node observe schemas rules integration protocols gateways
-server: mqtt cluster consensus broker control store config platform net auth security discovery emqx4 emqx5 mosquitto node observe admin integration gateways
+management: mqtt cluster broker config platform net auth security sso discovery emqx4 emqx5 node observe schemas rules integration protocols gateways
+admin: management mqtt cluster broker config platform net auth security sso discovery emqx4 emqx5 dashboard node observe schemas rules integration protocols gateways
+server: mqtt cluster consensus broker control store config platform net auth security discovery emqx4 emqx5 mosquitto node observe management admin integration gateways
 sim: mqtt cluster consensus broker control config pipeline
 instruction-count: mqtt broker
 bench: instruction-count mqtt cluster broker store config platform server
@@ -58,6 +59,7 @@ for crate in mqtt cluster consensus model streams replica broker control schemas
 	! $CARGO tree --locked -p "flockmq-$crate" -e normal --prefix none 2>/dev/null | grep -q '^tokio v' ||
 		fault "crate $crate reaches tokio"
 done
+! $CARGO tree --locked -p flockmq-management -e normal --depth 1 --prefix none | grep -E '^(axum|http|hyper|tower)' || fault "crate management knows HTTP"
 
 # Pure crates use no clock, sockets, threads, files or unsafe code. A socket address is plain data. config reads files.
 for crate in mqtt cluster consensus model streams replica broker control schemas rules pipeline protocols config; do

@@ -4,6 +4,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use discovery::DiscoveryHandle;
+use management::Admin;
+use management::access::accounts::Accounts;
+use management::access::users;
+use management::audit::Audit;
+use management::draining::donor::Donor;
+use management::load_history::LoadHistory;
+use management::measurements::Measurements;
+use management::plugins::Plugins;
+use management::plugins::handle::PluginsHandle;
+use management::ports::HttpPorts;
+use management::rule_engine::metrics::Snapshot;
+use management::rule_engine::store::RuleStore;
+use management::settings::{changes, rollout};
+use management::transfer::{Transfer, backups};
+use management::usage::{UsageTable, census};
 use node::ready::StartError;
 use node::{Node, NodeEvent};
 use observe::metrics::Metrics;
@@ -11,23 +26,8 @@ use platform::task::{boxed_local, spawn_local};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::access::accounts::Accounts;
-use crate::access::users;
-use crate::api::settings::{changes, rollout};
 use crate::api::{certificates, cluster_traces, coordinator, message_trace, monitor, topics};
-use crate::audit::Audit;
-use crate::draining::donor::Donor;
-use crate::http::ports::HttpPorts;
 use crate::http::{router, socket};
-use crate::load_history::LoadHistory;
-use crate::measurements::Measurements;
-use crate::plugins::Plugins;
-use crate::plugins::handle::PluginsHandle;
-use crate::rule_engine::metrics::Snapshot;
-use crate::rule_engine::store::RuleStore;
-use crate::state::Admin;
-use crate::transfer::{Transfer, backups};
-use crate::usage::{UsageTable, census};
 
 /// Time for the requests that are in progress when the node stops.
 const STOP_LIMIT: Duration = Duration::from_secs(1);
@@ -64,7 +64,7 @@ impl Service {
         metrics.add_source(move || source.metrics());
         let usage = Arc::new(parking_lot::Mutex::new(UsageTable::load(node)));
         let (handle, table) = (node.clone(), usage.clone());
-        metrics.add_source(move || crate::usage::signals::metrics(&handle, &table.lock()));
+        metrics.add_source(move || management::usage::signals::metrics(&handle, &table.lock()));
         let admin = Arc::new(Admin {
             node: node.clone(),
             publisher: node.publisher(),
@@ -92,36 +92,36 @@ impl Service {
             measurements: Arc::new(Measurements::new(node)),
             is_other_better: Default::default(),
         });
-        crate::access::latches::close_due(node);
+        management::access::latches::close_due(node);
         register_query_responder(&admin);
         let (stop_socket, stopped) = oneshot::channel();
         let stopped = async { stopped.await.unwrap_or(()) };
         let socket = spawn_local(socket::serve(socket, router::for_socket(&admin), stopped));
         for listener in &settings.management.listeners {
-            admin.http_ports.open(listener, |kind| router::for_port(&admin, kind));
+            admin.http_ports.open(listener, |kind| router::port_server(&admin, kind));
         }
 
         let mut tasks = JoinSet::new();
         for task in [
-            boxed_local(Plugins::new(admin.clone(), router::for_port).run(plugin_requests)),
+            boxed_local(Plugins::new(admin.clone(), router::port_server).run(plugin_requests)),
             boxed_local(recreate_accounts_on_leave(
                 admin.clone(),
                 node.notify_on_events(|event| matches!(event, NodeEvent::LeftCluster)),
             )),
             boxed_local(follow_first_password(admin.clone())),
             boxed_local(admin.rules.clone().run_apply_loop()),
-            boxed_local(crate::api::rules::admit_clients_after_joins(admin.clone())),
-            boxed_local(crate::rule_engine::declared::run(admin.clone())),
-            boxed_local(crate::v5::cluster_files::run(admin.clone())),
-            boxed_local(crate::access::people::end_outdated_sessions(admin.clone())),
-            boxed_local(crate::access::removed_users::start(node.clone())),
-            boxed_local(crate::access::latches::run(node.clone())),
-            boxed_local(crate::access::shipped_acl::run(node.clone())),
-            boxed_local(crate::api::login_keys::write_learned_digests(admin.clone())),
-            boxed_local(crate::api::login_keys::sweep_digests(admin.clone())),
-            boxed_local(crate::tenants::suspension::run(node.clone())),
-            boxed_local(crate::api::tenants::deletion::run(admin.clone())),
-            boxed_local(crate::api::tenants::deletion::catch_up(node.clone())),
+            boxed_local(management::rule_engine::rollout::admit_clients_after_joins(admin.clone())),
+            boxed_local(management::rule_engine::rules_file::run(admin.clone())),
+            boxed_local(management::cluster_files::run(admin.clone())),
+            boxed_local(management::access::people::end_outdated_sessions(admin.clone())),
+            boxed_local(management::access::removed_users::start(node.clone())),
+            boxed_local(management::access::latches::run(node.clone())),
+            boxed_local(management::access::shipped_acl::run(node.clone())),
+            boxed_local(management::access::login_keys::write_learned_digests(admin.clone())),
+            boxed_local(management::access::login_keys::sweep_digests(admin.clone())),
+            boxed_local(management::tenants::suspension::run(node.clone())),
+            boxed_local(management::tenants::deletion::run(admin.clone())),
+            boxed_local(management::tenants::deletion::catch_up(node.clone())),
             boxed_local(admin.donor.clone().run()),
             boxed_local(coordinator::run(admin.clone())),
             boxed_local(cluster_traces::run_trace_schedule(admin.clone())),
@@ -129,13 +129,13 @@ impl Service {
             boxed_local(monitor::run_load_history(admin.clone())),
             boxed_local(crate::api::tenant_usage::run_exchange(admin.clone())),
             boxed_local(crate::api::tenant_usage::run_saving(admin.clone())),
-            boxed_local(crate::queues::lag::run(node.clone(), admin.metrics.clone())),
-            boxed_local(crate::declared::service::start(node.clone(), &admin.metrics)),
+            boxed_local(management::queue_view::lag::run(node.clone(), admin.metrics.clone())),
+            boxed_local(management::streams::service::start(node.clone(), &admin.metrics)),
             boxed_local(admin.stalls.clone().run(admin.clone())),
             boxed_local(census::count_sessions(node.clone(), admin.integration.clone())),
             boxed_local(census::apply_limits(node.clone())),
             boxed_local(certificates::watch_expiry(admin.clone())),
-            boxed_local(crate::exposures::maintain_alarms(node.clone())),
+            boxed_local(management::exposures::maintain_alarms(node.clone())),
             boxed_local(run_backups_and_audit(admin.clone())),
         ] {
             tasks.spawn_local(task);
@@ -157,7 +157,7 @@ impl Service {
 
     /// Returns a line for each security finding that is probably a mistake.
     pub async fn security_warnings(&self) -> Vec<String> {
-        let findings = crate::exposures::Snapshot::of(&self.admin.node).findings().await;
+        let findings = management::exposures::Snapshot::of(&self.admin.node).findings().await;
         findings.iter().filter(|finding| finding.alarm.is_some()).map(ToString::to_string).collect()
     }
 
@@ -193,24 +193,26 @@ impl Service {
     /// that never reach their sinks.
     pub async fn catch_up_with_rules(&self) {
         const LIMIT: std::time::Duration = std::time::Duration::from_secs(3);
-        crate::api::rules::admit_clients_after_join(&self.admin).await;
+        management::rule_engine::rollout::admit_clients_after_join(&self.admin).await;
         if self.admin.node.has_raft_log()
-            && tokio::time::timeout(LIMIT, crate::api::rules::wait_for_same_rules(&self.admin)).await.is_err()
+            && tokio::time::timeout(LIMIT, management::rule_engine::rollout::wait_for_same_rules(&self.admin))
+                .await
+                .is_err()
         {
             tracing::warn!("clients are let in although other nodes may have newer rules");
         }
-        crate::rule_engine::declared::apply(&self.admin).await;
+        management::rule_engine::rules_file::apply(&self.admin).await;
     }
 
     /// Applies the settings that were changed while this node was down. Clients must not connect before that.
     pub async fn catch_up_with_settings(&self) {
         rollout::catch_up_with_settings(&self.admin).await;
-        crate::access::shipped_acl::exchange(&self.admin.node).await;
+        management::access::shipped_acl::exchange(&self.admin.node).await;
     }
 
     /// Exchanges the shared files of the configuration with the cluster. Clients must not connect if that fails.
     pub async fn catch_up_with_files(&self) -> Result<(), StartError> {
-        crate::v5::cluster_files::catch_up(&self.admin).await.map_err(StartError)
+        management::cluster_files::catch_up(&self.admin).await.map_err(StartError)
     }
 
     /// Reloads the configuration files after each SIGHUP.

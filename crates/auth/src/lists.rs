@@ -160,6 +160,25 @@ impl<T> ByName<T> {
     }
 }
 
+/// The number of entries of each tenant, so that the check of a limit reads no entry.
+#[derive(Default)]
+struct TenantCounts(HashMap<Box<str>, usize>);
+
+impl TenantCounts {
+    fn of(&self, tenant: &str) -> usize {
+        self.0.get(tenant).copied().unwrap_or(0)
+    }
+
+    /// Notes the numbers of entries that a stored name has before and after a change.
+    fn change(&mut self, name: &str, before: usize, after: usize) {
+        let Some(tenant) = mqtt::tenant::of(name).filter(|_| before != after) else { return };
+        match self.of(tenant) + after - before {
+            0 => self.0.remove(tenant),
+            count => self.0.insert(tenant.into(), count),
+        };
+    }
+}
+
 /// Bans, users, ACL entries, and the accounts of operators.
 #[derive(Default)]
 pub struct Lists {
@@ -169,6 +188,7 @@ pub struct Lists {
     digests: Digests,
     acl: ByName<Acl>,
     acl_lists: ByName<StoredList>,
+    acl_counts: TenantCounts,
     tenants: Tenants,
     pub latches: Latches,
 }
@@ -312,6 +332,17 @@ impl Lists {
         all.flat_map(|(kind, name, _)| self.single_entries(kind, name).map(move |entry| (kind, name, entry))).collect()
     }
 
+    /// Returns the number of the stored ACL rules of a name. An empty list counts as one.
+    pub fn acl_count(&self, kind: Kind, name: &str) -> usize {
+        let listed = self.acl_lists.get(kind, name).map_or(0, |list| list.entries.len().max(1));
+        listed + self.acl.get(kind, name).map_or(0, Acl::len)
+    }
+
+    /// Returns the sum of [`Lists::acl_count`] for all names of a tenant.
+    pub fn acl_count_of(&self, tenant: &str) -> usize {
+        self.acl_counts.of(tenant)
+    }
+
     /// Returns the sorted names of a kind that have ACL entries or a list.
     pub fn acl_holders(&self, kind: Kind) -> Vec<&str> {
         let mut names: Vec<&str> = self.acl.names(kind).chain(self.acl_lists.names(kind)).collect();
@@ -390,10 +421,13 @@ impl Lists {
             (ACL_LIST, []) => {
                 let list = decode_json_value(value).and_then(StoredList::new);
                 self.close_acl_for(name, list.iter().flat_map(|list| &list.entries));
+                let before = self.acl_count(kind, name);
                 self.acl_lists.set(kind, name, list);
+                self.acl_counts.change(name, before, self.acl_count(kind, name));
                 Some(ListChange::Acl)
             }
             (ACL_ENTRY, _) => {
+                let before = self.acl_count(kind, name);
                 let mut acl = self.acl.take(kind, name).unwrap_or_default();
                 acl.remove(rest);
                 let entry = decode_json_value::<AclEntry>(value.filter(|it| !Lists::is_obsolete_record(key, it)));
@@ -401,6 +435,7 @@ impl Lists {
                 self.close_acl_for(name, entry.iter());
                 entry.into_iter().for_each(|entry| acl.insert(entry));
                 self.acl.set(kind, name, Some(acl).filter(|acl| !acl.is_empty()));
+                self.acl_counts.change(name, before, self.acl_count(kind, name));
                 Some(ListChange::Acl)
             }
             _ => None,

@@ -242,7 +242,7 @@ fn check_conf(install: &Installation) -> ExitCode {
             let missing = [
                 vec![texts::closed_listeners_message(&found.closed)],
                 found.skipped_keys,
-                admin::check_definitions(&settings),
+                management::rule_engine::rules_file::check_definitions(&settings),
             ];
             let missing = missing.concat().join("\n");
             if missing.trim().is_empty() { ExitCode::SUCCESS } else { fail(missing.trim()) }

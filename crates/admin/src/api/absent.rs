@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use management::Admin;
 use node::Node;
 use platform::log::NOTICE;
 use schemars::JsonSchema;
@@ -12,7 +13,6 @@ use tokio::time::{sleep, timeout};
 
 use super::clients::filter::{ClientFilter, FILTERS};
 use crate::rest::{Answer, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table, silent};
-use crate::state::Admin;
 
 const EXAMPLES_MAX: usize = 10;
 /// Time limits for the work on one node, and for the Raft log to apply one batch of deletions.

@@ -2,16 +2,16 @@
 
 use auth::{Account, AccountKind, Role, passwords};
 use emqx4::lenient;
+use management::Admin;
+use management::access::accounts::{hash_password, now_secs, random_secret, validate_account_name, validate_password};
+use management::access::users::TENANT_HASHING;
+use management::refusal::run_blocking;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use crate::access::accounts::{hash_password, now_secs, random_secret, validate_account_name, validate_password};
-use crate::access::users::TENANT_HASHING;
-use crate::rest::refusal::run_blocking;
 use crate::rest::schema::ObjectOrEmpty;
 use crate::rest::{Answer, Done, Endpoint, Refusal, Request, Result, endpoint_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/apps" applications, "Lists the applications that may use the HTTP API." -> Vec<Application>;

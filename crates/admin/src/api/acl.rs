@@ -2,13 +2,14 @@
 
 use auth::{AclEntry, Action, Kind, Restriction, is_valid_name};
 use broker::access::{CachedAnswer, Operation, Verdict};
+use management::Admin;
+use management::access::acl;
 use node::Node;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::access::acl;
 use crate::rest::client_index::{ClientSelector, ListItemKind, select_clients};
 use crate::rest::paging::ListRange;
 use crate::rest::schema::OneOrMore;
@@ -16,7 +17,6 @@ use crate::rest::{
     Answer, Code, Done, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, Scope, endpoint_table, query,
     query_table, request,
 };
-use crate::state::Admin;
 
 /// The default of `_limit` if a request for ACL rules has only `_page`, as in 4.4. Without both, all rules are listed.
 const CLASSIC_LIMIT: usize = 50;

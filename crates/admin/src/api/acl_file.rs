@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use management::Admin;
 use node::Node;
 use node::acl_file::{self, AclFileError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/acl_file" show, "Returns the text of the ACL file that is in force." -> AclFile;

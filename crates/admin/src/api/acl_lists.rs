@@ -1,12 +1,12 @@
 //! All built-in ACL rules of one client id or user, or of everybody, as one ordered list.
 
 use auth::{AclRule, Action, Kind, Restriction};
+use management::Admin;
+use management::access::acl::{self, IfExists};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::access::acl::{self, IfExists};
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/acl_lists/$all" [Tenants] one, "Returns the ACL rules of everybody, in their order." -> RuleList;

@@ -1,5 +1,7 @@
 //! Alarms of the nodes, active and past.
 
+use management::Admin;
+use management::query::{self, REPLY_BYTES_MAX};
 use node::Node;
 use node::alarms::Alarm;
 use platform::Clock;
@@ -7,9 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::rest::query::{self, REPLY_BYTES_MAX};
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/alarms" alarms, "Lists the alarms of all running nodes; on the Unix socket the active ones of this node." -> Vec<NodeAlarms>;

@@ -3,15 +3,15 @@
 use axum::body::{Body, to_bytes};
 use axum::http::Method;
 use axum::response::Response;
+use management::Admin;
+use management::audit::change::{Change, Details, sanitize_text};
+use management::query::{self, REPLY_BYTES_MAX};
 use platform::Clock;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::audit::change::{Change, Details, sanitize_text};
 use crate::rest::answer::TOTAL_HEADER;
-use crate::rest::query::{self, REPLY_BYTES_MAX};
 use crate::rest::{Answer, Endpoint, Listing, Request, Result, endpoint_table, query_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/audit" changes, "Lists the latest changes by operators on all running nodes, the newest first." -> Listing<Change>;

@@ -2,12 +2,12 @@
 
 use auth::{SourceState, SourceStatus};
 use config::{AnonymousPolicy, HOOK_SOURCE, Listener, Verdict, Zone};
+use management::Admin;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::rest::schema::ClusterWideAnswer;
 use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, query, query_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/back_ends" back_ends, "Lists the sources of authentication and ACL of all running nodes in their order, with state, answers and latency." -> ClusterWideAnswer<NodeBackEnds>;

@@ -2,13 +2,13 @@
 
 use auth::{Ban, BanTarget, Kind};
 use emqx4::lenient;
+use management::Admin;
+use management::access::bans::{self, now_secs};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::access::bans::{self, now_secs};
 use crate::rest::{Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, endpoint_table, request};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/banned" [Tenants] list, "Lists the bans." -> Listing<Banned>;

@@ -5,11 +5,11 @@ use std::time::Duration;
 use integration::bridge::{BridgeChange, BridgeRole, BridgeStatus, BridgeSubscription, ChangeError};
 use integration::delivery::{RelayAnswer, RelayPart};
 use integration::sinks::mqtt::echoes::EchoQuery;
+use management::Admin;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table};
-use crate::state::Admin;
 
 /// Time limit for a change of a bridge, which may have to wait for the remote broker.
 const CHANGE_LIMIT: Duration = Duration::from_secs(25);

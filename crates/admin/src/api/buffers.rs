@@ -1,13 +1,14 @@
 //! The buffers of actions, the web hook, bridges and hook servers. A buffer has the same name as in alarms and metrics.
 
-use integration::delivery::{QueueMetrics, RelayAnswer, RelayPart};
+use integration::delivery::{RelayAnswer, RelayPart};
+use management::Admin;
+use management::rule_engine::buffers::{NodeBuffer, find_buffer, local_buffers};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::{bridges, web_hook};
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{Answer, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/buffers" list, "Lists the buffers of each running node, with backlog, delay and last error." -> Listing<NodeBuffer>;
@@ -17,22 +18,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 
 query_table! {
     "Buffers" List(part: ListRange) -> ListSlice<NodeBuffer> = |admin| local_buffers_slice(admin, part);
-    "Buffer" Find(name: String) -> Option<NodeBuffer> = |admin| local_buffers(admin).find(|it| it.name == name);
     /// A node that drains or leaves sends this query.
     "TakeRecords1" TakeRecords(part: RelayPart) -> RelayAnswer = |admin| admin.integration.delivery.take_over(part).await;
-}
-
-/// A buffer on one node.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub struct NodeBuffer {
-    pub node: String,
-    /// `RULE/ACTION`, `sql:RULE`, `web_hook`, `bridge:NAME` or `exhook:NAME`.
-    pub name: String,
-    /// Of a rule's buffer: its action and its rule, as their author has named them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub title: Option<String>,
-    #[serde(flatten)]
-    pub metrics: QueueMetrics,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -89,22 +76,6 @@ async fn find_user(admin: &Admin, name: &str) -> Result<Option<String>> {
         }
     }
     Ok(None)
-}
-
-/// Returns the named buffer of each running node that has it. Fails if no running node has it.
-pub(crate) async fn find_buffer(admin: &Admin, name: &str) -> Result<Vec<NodeBuffer>> {
-    let found: Vec<_> = query::ask_cluster(admin, Find(name.to_owned())).await?.into_iter().flatten().collect();
-    if found.is_empty() { Err(Refusal::not_found(format!("there is no buffer {name}"))) } else { Ok(found) }
-}
-
-fn local_buffers(admin: &Admin) -> impl Iterator<Item = NodeBuffer> {
-    let (queues, mut titles) = (admin.integration.delivery.queues(), admin.integration.delivery.titles());
-    queues.into_iter().map(move |(name, metrics)| NodeBuffer {
-        node: admin.node.name().to_owned(),
-        title: titles.remove(&name),
-        name,
-        metrics,
-    })
 }
 
 fn local_buffers_slice(admin: &Admin, part: ListRange) -> ListSlice<NodeBuffer> {

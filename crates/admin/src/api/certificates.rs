@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use management::Admin;
 use net::tls::installation::Certificate;
 use observe::alarms::certificates::TlsState;
 
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, query_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/certificates" certificates, "Lists the certificates in use on this node, with their ends." -> Vec<Certificate>;

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use broker::ProtocolVersion;
+use management::Admin;
 use node::Node;
 use node::TransportDetails;
 use node::status::Denials;
@@ -20,7 +21,6 @@ use crate::rest::{
     Answer, Done, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, Scope, endpoint_table, query,
     query_table, silent,
 };
-use crate::state::Admin;
 use filter::{ClientFilter, FILTERS, TEXT_VERSION};
 use order::{DEPTH_MAX, SortKey, SortOrder, local_sort_keys};
 

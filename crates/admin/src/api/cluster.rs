@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use cluster::{Cause, ClusterId, Command, NodeName, Outcome};
 use discovery::DiscoveryAnswer;
+use management::Admin;
 use node::Node;
 use node::doctor::Finding;
 use node::status::ClusterStatus;
@@ -13,7 +14,6 @@ use serde::{Deserialize, Serialize};
 use super::doctor::{discovery_strategy, examine};
 use super::health::{Problem, problems};
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
-use crate::state::Admin;
 
 /// Time limit for connecting to all members after a join, and for telling the former cluster that this node has left.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -169,7 +169,7 @@ async fn join(admin: &Admin, request: Request) -> Result<Answer> {
         return Answer::data(&plan_join(admin, target).await?);
     }
     let change = change_membership(node, target, Command::Join).await?;
-    super::rules::admit_clients_after_join(admin).await;
+    management::rule_engine::rollout::admit_clients_after_join(admin).await;
     node.wait_for_replica().await;
     Answer::data(&change.with_dropped_records(admin).await)
 }

@@ -3,35 +3,32 @@
 //!
 //! The trace definitions are replicated records, and each node writes a file for each running trace.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use management::Admin;
+use management::access::records;
+use management::access::tenant_state::check_tenant;
+use management::refusal::run_blocking;
+use management::traces::files::{cluster_traces, file_name, flat_name, now_secs, trace_dir, update_trace_files};
+use management::traces::{ClusterTrace, TRACES};
 use mqtt::tenant;
-use node::ObserverHandle;
-use observe::packet_trace::{Trace, TraceTarget};
-use platform::Clock;
 use platform::format::{parse_rfc3339, rfc3339};
-use platform::log::Level;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, Semaphore};
 
 use super::message_trace;
-use crate::access::records;
-use crate::access::tenant_state::check_tenant;
 use crate::rest::archive::stream_archive;
-use crate::rest::refusal::run_blocking;
 use crate::rest::schema::Archive;
 use crate::rest::{
     Answer, Code, Done, Endpoint, Namespace, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
-use crate::state::Admin;
-use crate::traces::{ClusterTrace, TRACES};
 
 /// Maximum number of traces, including stopped ones.
 const TRACES_MAX: usize = 30;
@@ -159,16 +156,6 @@ struct LogPosition {
     /// The position of the next part.
     position: u64,
     bytes: u64,
-}
-
-fn now_secs() -> u64 {
-    Clock::epoch().0 / 1000
-}
-
-/// All traces, by name.
-fn cluster_traces(admin: &Admin) -> BTreeMap<String, ClusterTrace> {
-    let records = admin.node.records(TRACES).all();
-    records.iter().filter_map(|(name, value)| Some((name.to_string(), serde_json::from_slice(value).ok()?))).collect()
 }
 
 /// Writes traces, and deletes those without a value. Returns once the running nodes have applied the changes.
@@ -394,53 +381,6 @@ pub(crate) async fn run_trace_schedule(admin: Arc<Admin>) {
     }
 }
 
-/// Opens the files of the traces that run now, closes those of the others, and deletes the files of deleted traces.
-pub(crate) async fn update_trace_files(admin: &Admin) {
-    let now = now_secs();
-    let known = cluster_traces(admin);
-    let files = known.iter().map(|(name, trace)| file_name(name, trace)).collect();
-    let mut traces = admin.traces.lock().await;
-    let applied = &mut traces.cluster;
-    let is_on = admin.node.settings().modules.loaded.is_on("emqx_mod_trace");
-    let running: BTreeMap<_, _> =
-        known.into_iter().filter(|(_, trace)| is_on && trace.status(now) == "running").collect();
-    let is_applied = applied.running.iter().map(|(name, (trace, _))| (name, trace)).eq(&running);
-    if !is_applied {
-        let mut before = std::mem::take(&mut applied.running);
-        for (name, trace) in running {
-            let open = match before.remove(&name) {
-                Some((former, open)) if former == trace => open,
-                _ => open_cluster_trace(admin, &name, &trace),
-            };
-            applied.running.insert(name, (trace, open));
-        }
-    }
-    if applied.files.as_ref() != Some(&files) {
-        delete_stale_trace_files(&trace_dir(admin), &files);
-        applied.files = Some(files);
-    }
-}
-
-fn open_cluster_trace(admin: &Admin, name: &str, trace: &ClusterTrace) -> Option<ObserverHandle<Trace>> {
-    let subject = match &*trace.kind {
-        "ip_address" => Ok(TraceTarget::AddressStart(trace.subject.clone())),
-        kind => TraceTarget::parse(kind, &trace.subject),
-    };
-    let path = trace_dir(admin).join(file_name(name, trace));
-    let open = |subject| match tenant::of(name) {
-        Some(tenant) => Trace::open_for_tenant(tenant, subject, &path),
-        None => Trace::open(subject, Level::All, &path),
-    };
-    let opened = subject.and_then(|subject| open(subject).map_err(|e| e.to_string()));
-    match opened {
-        Ok(trace) => Some(admin.node.add_observer(trace)),
-        Err(why) => {
-            tracing::warn!(trace = name, why, "a trace on all nodes has no file here");
-            None
-        }
-    }
-}
-
 fn local_trace_files(admin: &Admin) -> BTreeMap<String, TraceFile> {
     let file = |(name, trace): (String, ClusterTrace)| {
         let file = file_name(&name, &trace);
@@ -449,30 +389,6 @@ fn local_trace_files(admin: &Admin) -> BTreeMap<String, TraceFile> {
         Some((name, TraceFile { file, size: facts.len(), mtime }))
     };
     cluster_traces(admin).into_iter().filter_map(file).collect()
-}
-
-/// Returns the file name of a trace, such as `trace_door_2024-03-05.log` for the trace `door`.
-fn file_name(name: &str, trace: &ClusterTrace) -> String {
-    let start = rfc3339(trace.start_at);
-    format!("trace_{}_{}.log", flat_name(name), start.split('T').next().unwrap_or_default())
-}
-
-/// Returns a stored name without its slashes. The result is unique, as no name of a trace has a dot.
-fn flat_name(stored: &str) -> String {
-    tenant::split(stored).map_or_else(|| stored.to_owned(), |(tenant, name)| format!("{tenant}.{name}"))
-}
-
-/// Deletes files of traces that do not exist any more.
-fn delete_stale_trace_files(dir: &Path, known: &BTreeSet<String>) {
-    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
-        let is_stale = entry
-            .file_name()
-            .to_str()
-            .is_some_and(|name| name.starts_with("trace_") && name.ends_with(".log") && !known.contains(name));
-        if is_stale && let Err(error) = fs::remove_file(entry.path()) {
-            tracing::warn!(file = %entry.path().display(), %error, "the file of a deleted trace remains");
-        }
-    }
 }
 
 /// Reads up to `bytes` bytes of a trace file. An incomplete UTF-8 character at the end is left for the next read.
@@ -497,10 +413,6 @@ async fn read_local_trace_part(admin: &Admin, name: &str, position: u64, bytes: 
     run_blocking(move || read_trace_chunk(&path, position, bytes)).await.ok()?.ok()
 }
 
-fn trace_dir(admin: &Admin) -> PathBuf {
-    admin.node.settings().node.data_dir.join("trace")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -518,19 +430,6 @@ mod tests {
         assert_eq!(part(1, 2), ("é".into(), 3));
         assert_eq!(part(3, 9), ("z".into(), 4));
         assert_eq!(part(99, 9), (String::new(), 4));
-    }
-
-    #[test]
-    fn only_files_of_deleted_traces_are_deleted() {
-        let dir = tempfile::tempdir().expect("a directory");
-        for name in ["trace_a_2024-03-05.log", "trace_b_2024-03-05.log", "own.log"] {
-            fs::write(dir.path().join(name), "").expect("a file");
-        }
-        delete_stale_trace_files(dir.path(), &["trace_a_2024-03-05.log".to_owned()].into());
-        let mut left: Vec<_> =
-            fs::read_dir(dir.path()).expect("a directory").flatten().map(|entry| entry.file_name()).collect();
-        left.sort();
-        assert_eq!(left, ["own.log", "trace_a_2024-03-05.log"]);
     }
 
     #[test]

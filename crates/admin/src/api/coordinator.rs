@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use management::Admin;
+use management::draining::donor::ROUND;
+use management::draining::options::RebalanceOptions;
+use management::draining::progress::{DonorInstructions, Load, Progress};
+use management::draining::rebalance::Rebalance;
+use management::query::{self, Query};
 use platform::log::NOTICE;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::nodes::{ReadBroker, unavailable_reason};
-use crate::draining::donor::ROUND;
-use crate::draining::options::RebalanceOptions;
-use crate::draining::progress::{DonorInstructions, Load, Progress};
-use crate::draining::rebalance::Rebalance;
-use crate::rest::query::{self, Query};
 use crate::rest::{Scope, query_table};
-use crate::state::Admin;
 
 /// Name of the alarm that reports the failure of the last rebalance that this node has coordinated.
 pub const FAILED: &str = "rebalance_failed";

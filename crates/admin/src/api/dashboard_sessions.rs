@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use management::Admin;
+use management::access::dashboard_sessions::{Digest, SessionCopy, SessionOwner, digest};
+use management::access::people::Grant;
 use tokio::sync::Semaphore;
 
-use crate::access::people::Grant;
-use crate::http::sessions::{Digest, SessionCopy, SessionOwner, digest};
 use crate::rest::{Scope, query, query_table};
-use crate::state::Admin;
 
 /// Time limit for exchanging a session with the other nodes.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -11,20 +11,20 @@ use base64::prelude::BASE64_STANDARD;
 use config::foreign_file::{self, ExpectedFormat};
 use emqx4::lenient;
 use emqx5::data::archive;
+use management::Admin;
+use management::Requester;
+use management::query::Query;
+use management::rule_engine::rollout::apply_on_all_nodes;
+use management::transfer::exports::Export;
+use management::transfer::import::{ImportSource, ImportStep, Imported};
+use management::transfer::{Accounts, Failure, Progress, TenantChoice, Transfer};
 use platform::format::unpadded_local_time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::rules::ApplyRules;
-use super::settings::changes::Requester;
-use crate::rest::query::Query;
 use crate::rest::schema::WithoutEnvelope;
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
-use crate::state::Admin;
-use crate::transfer::exports::Export;
-use crate::transfer::import::{ImportSource, ImportStep, Imported};
-use crate::transfer::{Accounts, Failure, Progress, TenantChoice, Transfer};
 
 /// Time limit for an import by another node.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -100,7 +100,7 @@ async fn export(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn export_tenant(admin: &Admin, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
-    if crate::tenants::find(&admin.node, &name).is_none() {
+    if management::tenants::find(&admin.node, &name).is_none() {
         return Err(Refusal::not_found("there is no such tenant"));
     }
     let file = admin.transfer.spawn(move |transfer| transfer.export_tenant(&name)).await.map_err(refusal)?;
@@ -216,7 +216,7 @@ fn decode_archive(file: &str, encoding: Option<&str>) -> Result<Option<Vec<u8>>>
 
 async fn import(admin: &Admin, request: Request) -> Result<Answer> {
     let mut choice = TenantChoice { only: request.optional_path_part("name"), restores_deleted: false };
-    let requester = Requester::from_request(&request);
+    let requester = request.requester();
     if admin.transfer.exports.has_archives && archive::is_archive(request.bytes()) {
         let source = ImportSource::Archive(request.bytes().to_vec());
         return Answer::data(&import_chosen(admin, source, requester, choice).await.map_err(refusal)?);
@@ -284,7 +284,7 @@ async fn import_chosen(
     };
     if ["rules", "resources"].iter().any(|kind| done.imported.contains_key(*kind)) {
         // The error is ignored: the query fails only while this node stops, and the imported records are already on disk.
-        let _ = query::ask_cluster(admin, ApplyRules).await;
+        let _ = apply_on_all_nodes(admin).await;
     }
     Ok(done)
 }

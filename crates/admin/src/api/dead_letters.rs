@@ -4,15 +4,15 @@
 
 use integration::Integration;
 use integration::delivery::{DeadLetter, Queue};
+use management::Admin;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{bridges, buffers, rules};
+use super::{bridges, rules};
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
     Answer, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
-use crate::state::Admin;
 
 const TEXT_CHARS_MAX: usize = 65_536;
 /// Number of the newest and of the oldest dead letters in which a resend looks for a warning.
@@ -102,7 +102,7 @@ impl DeadLetterOwner {
         Ok(match self {
             DeadLetterOwner::Buffer => {
                 let name = request.path_part("name");
-                buffers::find_buffer(admin, &name).await?;
+                management::rule_engine::buffers::find_buffer(admin, &name).await?;
                 (Scope::Cluster, name)
             }
             DeadLetterOwner::Rule => (Scope::Cluster, rules::find_rule(admin, request).await?.id),

@@ -1,5 +1,6 @@
 //! Delayed messages, which wait for their publish time.
 
+use management::Admin;
 use node::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,7 +10,6 @@ use crate::rest::{
     Answer, Done, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, Scope, endpoint_table, query,
     query_table,
 };
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/delayed" [Tenants] list, "Lists the delayed messages of all running nodes, on each node the next one first." -> Listing<DelayedMessage>;

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use management::Admin;
+use management::exposures;
 use node::Node;
 use node::doctor::{Finding, Verdict};
 use node::status::{GroupStatus, ReplicaStatus};
 use platform::format::size;
 
 use super::health::{ALARMS_LIMIT, NO_ANSWER, Problem, active_alarms, problems};
-use crate::exposures;
-use crate::state::Admin;
 
 /// Number of members from which twelve session groups cost less than one.
 const DIVIDE_FROM: usize = 5;
@@ -46,8 +46,11 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
             members.running_nodes.len() + members.stopped_nodes.len(),
         ));
     }
-    let (problems, warnings, keys) =
-        tokio::join!(problem_findings(admin), open_access_findings(admin), super::login_keys::findings(admin));
+    let (problems, warnings, keys) = tokio::join!(
+        problem_findings(admin),
+        open_access_findings(admin),
+        management::access::login_keys::findings(admin)
+    );
     findings.extend(problems.into_iter().chain(warnings).chain(keys));
     findings
 }

@@ -3,6 +3,10 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use management::Admin;
+use management::draining::options::{EvacuationOptions, OptionFields, Options, RebalanceOptions};
+use management::draining::progress::Progress;
+use management::query::{self, Query};
 use node::LifecyclePhase;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,12 +14,8 @@ use serde_json::{Value, json};
 
 use super::coordinator::{self, ALREADY_STARTED, NOT_STARTED, NOTHING_TO_BALANCE, ReadReport};
 use super::nodes::unavailable_reason;
-use crate::draining::options::{EvacuationOptions, OptionFields, Options, RebalanceOptions};
-use crate::draining::progress::Progress;
-use crate::rest::query::{self, Query};
 use crate::rest::schema::{Text, WithoutEnvelope};
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table, query_table, silent};
-use crate::state::Admin;
 
 /// Time limit for a start or stop request to another node. It is long, as that node makes up to five queries itself.
 const CHANGE_LIMIT: Duration = query::TIMEOUT.saturating_mul(6);

@@ -1,12 +1,12 @@
 //! Dropped and refused messages by reason.
 
 use broker::DropReason;
+use management::Admin;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::rest::schema::ClusterWideAnswer;
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, query_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/drops" drops, "Counts the dropped and refused messages of all running nodes by reason, with the clients that had most." -> ClusterWideAnswer<DropsOfNode>;

@@ -1,6 +1,7 @@
 //! Sessions on the disks of the nodes.
 
 use broker::replica::DivisionRefusal;
+use management::Admin;
 use node::Node;
 use node::status::StoredSessions;
 use schemars::JsonSchema;
@@ -10,7 +11,6 @@ use crate::rest::schema::ClusterWideAnswer;
 use crate::rest::{
     Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table, silent,
 };
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/durable_sessions" durable_sessions, "Shows how many sessions each running node has on disk, the state of its replica, and whether clients wait for the disk." -> ClusterWideAnswer<NodeDurable>;

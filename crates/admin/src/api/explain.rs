@@ -10,6 +10,8 @@ use broker::access::{Attributes, Grant, Operation, Verdict, is_checked_at_subscr
 use broker::streams::catalog::Catalog;
 use broker::{ConnInfo, Pressure};
 use config::Zone;
+use management::Admin;
+use management::streams::log::declarations;
 use mqtt::packet::Connect;
 use mqtt::session::check_publish;
 use mqtt::{Properties, QoS, Reason, Version, tenant};
@@ -18,11 +20,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::clients::ListClients;
-use crate::declared::log::declarations;
 use crate::rest::{
     Answer, Code, Endpoint, Page, Refusal, Request, Result, Scope, endpoint_table, paging, query, query_table,
 };
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/explain" explain, "Explains whether a client may connect, publish, subscribe or receive, with the rule that decides. Query: action (connect, publish, subscribe, receive), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing. Without one, a denial is `unknown` unless there is a username or anonymous=true." -> Explanation where ["action", "clientid", "username", "anonymous", "ip_address", "zone", "topic", "qos", "retain"];

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
+use management::Admin;
 use node::alarms::problems::{ProblemKind, ROWS, problem_kind_of};
 use node::status::Impact;
 use schemars::JsonSchema;
@@ -12,7 +13,6 @@ use super::alarms::{AlarmFilter, AlarmJson, ListAlarms};
 use super::nodes::{ReadBroker, unavailable_reason};
 use crate::rest::schema::Text;
 use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, query};
-use crate::state::Admin;
 
 /// The problem name for a member that is down or does not answer.
 pub(super) const NO_ANSWER: &str = "no_answer";

@@ -1,6 +1,7 @@
 //! The connection history of a client: its latest connections, and the reasons why they ended.
 
 use broker::ConnectionEndCause;
+use management::Admin;
 use mqtt::Reason;
 use mqtt::gateway::EndReason;
 use node::Node;
@@ -10,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::rest::schema::ClusterWideAnswer;
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, query_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/clients/{clientid}/history" [Tenants] history, "Lists the latest connects, disconnects and refusals of a client id on all nodes, the latest first." -> ClusterWideAnswer<ClientEventJson>;
@@ -36,7 +36,7 @@ pub struct ClientEventJson {
 async fn history(admin: &Admin, request: Request) -> Result<Answer> {
     let mut events = query::ask_cluster(admin, ReadHistory(request.client_id())).await?.concat();
     // Earlier events are those of a deleted tenant with the same name.
-    let tenant = request.tenant().and_then(|name| crate::tenants::find(&admin.node, name));
+    let tenant = request.tenant().and_then(|name| management::tenants::find(&admin.node, name));
     events.retain(|event| tenant.as_ref().is_none_or(|tenant| event.at >= tenant.created_at));
     // Reverse before the stable sort, so that events of the same millisecond are also listed latest first.
     events.reverse();

@@ -1,9 +1,9 @@
 //! The hook servers of this node (`emqx_exhook`).
 
 use integration::exhook::HookServerStatus;
+use management::Admin;
 
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/exhooks" list, "Lists the hook servers of this node with their hooks, calls and errors." -> Vec<HookServerStatus>;

@@ -1,6 +1,7 @@
 //! Overrides of the rate limits and the keep-alive of a single client. They apply until the client reconnects.
 
 use config::Rate;
+use management::Admin;
 use node::Node;
 use node::{ClientLimitOverride, RateLimits};
 use schemars::JsonSchema;
@@ -8,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     POST "/api/v4/clients/{clientid}/ratelimit" limit_rate, "Limits the bytes and messages that a connected client may send. Fields: conn_bytes_in (100KB,10s), conn_messages_in (100,10s)." (RateJson) -> Done;

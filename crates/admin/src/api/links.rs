@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use management::Admin;
 use node::Node;
 use node::status::{ClusterEvent, Link, LinkWord};
 use schemars::JsonSchema;
@@ -9,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::rest::schema::ClusterWideAnswer;
 use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, query, query_table};
-use crate::state::Admin;
 
 /// Time limit for an echo query, which measures the round trip to a node. Shorter than the limit for listing the links.
 const ECHO_LIMIT: Duration = Duration::from_secs(1);

@@ -1,12 +1,12 @@
 //! Log levels and log destinations.
 
 use config::LogTo;
+use management::Admin;
 use platform::log::{self, Level, LogLevelScope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/log" state, "Returns the levels and destinations of the log." -> LogState;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use management::Admin;
 use protocols::lwm2m::content::link;
 use protocols::lwm2m::path::Path;
 use protocols::lwm2m::report::RegisteredDevice;
@@ -12,7 +13,6 @@ use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table};
-use crate::state::Admin;
 
 /// Approximate size of one batch of the device list, in bytes. The gateway serves no device while it collects a batch.
 const PART_BYTES: usize = 128 << 10;

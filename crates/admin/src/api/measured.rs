@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use management::Admin;
+use management::access::records;
+use management::measurements::{SlowSubscription, TopicMetrics, WATCHED_TOPICS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::access::records;
-use crate::measurements::{SlowSubscription, TopicMetrics, WATCHED_TOPICS};
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table};
-use crate::state::Admin;
 
 /// Maximum number of topics that have topic metrics.
 const TOPICS_MAX: usize = 512;

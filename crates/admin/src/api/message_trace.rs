@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use integration::delivery::RecordStep;
+use management::Admin;
+use management::query::{self, REPLY_BYTES_MAX};
+use management::traces::{LastMessageTrace, Wanted};
 use node::control::node_key;
 use observe::message_trace::{DecidingRule, MESSAGES_MAX, MessageTracer, ReportedMessage, ReportedStep, now_us};
 use observe::traced_message::{TracedMessage, TracedStep};
@@ -12,10 +15,7 @@ use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::rest::query::{self, REPLY_BYTES_MAX};
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query_table};
-use crate::state::Admin;
-use crate::traces::{LastMessageTrace, Wanted};
 
 /// Maximum duration of a message trace, in seconds.
 const SECONDS_MAX: u64 = 600;

@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
+use management::Admin;
 use observe::metrics::{Kind, Metric, Values, prometheus_text};
 use serde_json::{Map, Value, json};
 
 use crate::rest::schema::{JsonOrText, Text};
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/metrics" text, "Returns all metrics of this node as text for Prometheus." -> Text;

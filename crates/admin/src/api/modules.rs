@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use config::EnabledState;
 use config::gateways::Kind;
+use management::Admin;
+use management::exposures::Snapshot;
+use management::plugins::enabled_states;
+use management::plugins::handle::ModuleList::{self, Modules, Plugins};
+use management::plugins::handle::{ModuleChange, ModuleChangeResult};
+use management::plugins::table::{Plugin, ROWS};
+use management::refusal::run_blocking;
 use node::Node;
 use schemars::JsonSchema;
 use security::Finding;
 use serde::{Deserialize, Serialize};
 
-use crate::exposures::Snapshot;
-use crate::plugins::enabled_states;
-use crate::plugins::handle::ModuleList::{self, Modules, Plugins};
-use crate::plugins::handle::{ModuleChange, ModuleChangeResult};
-use crate::plugins::table::{Plugin, ROWS};
-use crate::rest::refusal::run_blocking;
 use crate::rest::schema::OptionalData;
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
-use crate::state::Admin;
 
 /// Time limit for a module change on another node, which waits for its disk and may hash passwords.
 const CHANGE_LIMIT: Duration = Duration::from_secs(15);
@@ -148,7 +148,7 @@ async fn local_warnings(node: &Node, name: String) -> Vec<String> {
     };
     let Ok(Some((mut warnings, settings))) = run_blocking(read).await else { return Vec::new() };
     if name == "emqx_auth_mnesia" {
-        let hidden = crate::access::users::with_hidden_passwords(node, &settings, &[]).await;
+        let hidden = management::access::users::with_hidden_passwords(node, &settings, &[]).await;
         warnings.extend(security::hidden_passwords(&hidden).map(|finding| finding.to_string()));
     }
     let findings = Snapshot { settings, ..Snapshot::of(node) }.findings().await;

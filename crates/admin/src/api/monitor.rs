@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster::NodeName;
+use management::Admin;
+use management::load_history::file::HistoryFile;
+use management::load_history::sampler::Sampler;
+use management::load_history::{NODES_MAX, NodeMonitor, SPAN_MS_MAX, TICK_MS, Timeline};
 use node::NodeEvent;
 use platform::task::spawn_blocking;
 use platform::{Clock, host};
 use tokio::sync::Notify;
 
-use crate::load_history::file::HistoryFile;
-use crate::load_history::sampler::Sampler;
-use crate::load_history::{NODES_MAX, NodeMonitor, SPAN_MS_MAX, TICK_MS, Timeline};
 use crate::rest::schema::ClusterWideAnswer;
 use crate::rest::{Answer, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table, silent};
-use crate::state::Admin;
 
 /// Interval between two comparisons of the load history with that of a peer.
 const COMPARE_EVERY: Duration = Duration::from_secs(300);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
+use management::Admin;
 use node::{Availability, LifecyclePhase, Node};
 use platform::product::{PRODUCT, VERSION};
 use platform::{Clock, format, host};
@@ -12,7 +13,6 @@ use serde_json::{Map, Value, json};
 
 use crate::rest::schema::Text;
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/status" status, "Returns whether the node runs, as text: 200 once its listeners are open and it can acknowledge messages, otherwise 503." -> Text;

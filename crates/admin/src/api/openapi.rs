@@ -2,6 +2,8 @@
 //!
 //! The document describes the answers on the HTTP ports. Some answers on the Unix socket have more fields.
 
+use management::Admin;
+use management::namespace::TENANT_PARAMETER;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::Serialize;
@@ -11,10 +13,8 @@ use super::topics::{EndpointGroup, TOPICS, endpoints};
 use crate::http::paths::{OPEN, is_path_available};
 use crate::http::preferences::STRICT;
 use crate::rest::endpoint::Audience;
-use crate::rest::namespace::TENANT_PARAMETER;
 use crate::rest::schema::{WithoutEnvelope, envelope_schema};
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4" index, "Lists all paths." -> Vec<IndexRow>;

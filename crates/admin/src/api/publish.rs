@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use broker::DropReason;
 use broker::retained::{RetainRefusal, Retained};
 use emqx4::lenient;
+use management::Admin;
+use management::access::tenant_state::check_tenant;
 use mqtt::codec::property::on;
 use mqtt::{Message, MessageRef, Properties, Property, QoS, topic};
 use node::{Busy, FullQueuePolicy};
@@ -13,11 +15,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::access::tenant_state::check_tenant;
 use crate::rest::request::present;
 use crate::rest::schema::OptionalData;
 use crate::rest::{Answer, Code, Endpoint, Namespace, Refusal, Request, Result, endpoint_table};
-use crate::state::Admin;
 
 /// Maximum length of a string in an MQTT packet, in bytes.
 pub const TEXT_BYTES_MAX: usize = 65_535;
@@ -172,30 +172,6 @@ pub fn encode_properties(named: Option<&Map<String, Value>>, further: &Value) ->
     put_users(further, &mut out)?;
     let is_valid = Properties::check(&out, on::PUBLISH).is_ok();
     if is_valid { Ok((out, expiry)) } else { Err(bad_params()) }
-}
-
-/// Returns the properties of a message with the names and types that `POST /mqtt/publish` takes.
-pub fn properties_json(properties: Properties<'_>) -> Map<String, Value> {
-    let (mut all, mut users) = (Map::new(), Map::new());
-    for property in properties.iter() {
-        let (name, value) = match property {
-            Property::PayloadFormat(format) => ("payload_format_indicator", json!(format)),
-            Property::MessageExpiry(seconds) => ("message_expiry_interval", json!(seconds)),
-            Property::ContentType(text) => ("content_type", json!(text)),
-            Property::ResponseTopic(topic) => ("response_topic", json!(topic)),
-            Property::CorrelationData(data) => ("correlation_data", json!(String::from_utf8_lossy(data))),
-            Property::User((name, value)) => {
-                users.insert(name.to_owned(), json!(value));
-                continue;
-            }
-            _ => continue,
-        };
-        all.insert(name.to_owned(), value);
-    }
-    if !users.is_empty() {
-        all.insert("user_properties".to_owned(), Value::Object(users));
-    }
-    all
 }
 
 /// Refuses a request inside a tenant whose messages would exceed [`TENANT_BYTES_MAX`].

@@ -1,18 +1,21 @@
 //! The messages that wait for a client or a shared group.
 
+pub mod page;
+pub mod save;
+
 use std::sync::Arc;
 
 use broker::queue_view::QueueName;
 use broker::routing::routes::split_shared_filter;
+use management::Admin;
+use management::queue_view::message::MessageFormat;
+use management::queue_view::reader::{QueueReader, QueueSize};
+use management::queue_view::removal;
 
-use crate::queues::message::MessageFormat;
-use crate::queues::page::{PARAMETERS, PageRequest, QueuePage};
-use crate::queues::reader::{QueueReader, QueueSize};
-use crate::queues::{removal, save};
+use crate::api::queues::page::{PARAMETERS, PageRequest, QueuePage};
 use crate::rest::answer::Done;
 use crate::rest::schema::JsonLines;
 use crate::rest::{Answer, Endpoint, Namespace, Refusal, Request, Result, endpoint_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/clients/{clientid}/mqueue" [Tenants] size, "Returns the size and the limits of a client's queue, and the age of its oldest message." -> QueueSize;

@@ -9,21 +9,22 @@ use integration::engine::{ResourceStatus, check_resource, check_resource_change}
 use integration::form::Params;
 use integration::source::SourceReport;
 use integration::warnings;
+use management::Admin;
+use management::rule_engine::draft::Draft;
+use management::rule_engine::fields::Fields;
+use management::rule_engine::rollout::{apply_on_all_nodes, commit};
+use management::rule_engine::secrets;
+use management::rule_engine::store::Tables;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
-use super::rules::{ApplyRules, already_exists, body_fields, commit, is_test, not_found, unknown_id_refusal};
+use super::rules::{already_exists, body_fields, is_test, not_found, unknown_id_refusal};
 use crate::ctl::term::json_term;
 use crate::rest::answer::OfNode;
 use crate::rest::schema::{OptionalData, WithWarnings};
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
-use crate::rule_engine::draft::Draft;
-use crate::rule_engine::fields::Fields;
-use crate::rule_engine::secrets;
-use crate::rule_engine::store::Tables;
-use crate::state::Admin;
 
 /// Time limit for reconnecting a resource. It is longer than the usual connect timeouts.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -117,7 +118,7 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     )?;
     admin.rules.write(&tables.resources, &resource).await?;
     drop(tables);
-    query::ask_cluster(admin, ApplyRules).await?;
+    apply_on_all_nodes(admin).await?;
     warnings.extend(refusal_of_certificate(admin, &resource).await);
     Answer::data(&ResourceView { warnings, ..ResourceView::new(resource, None) })
 }
@@ -162,7 +163,7 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     }
     admin.rules.write(&tables.resources, &resource).await?;
     drop(tables);
-    query::ask_cluster(admin, ApplyRules).await?;
+    apply_on_all_nodes(admin).await?;
     Answer::ok_with_warnings(&warnings)
 }
 

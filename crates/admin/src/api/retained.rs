@@ -2,16 +2,16 @@
 
 use base64::Engine;
 use broker::retained::RetainedSearch;
+use management::Admin;
+use management::queue_view::message::properties_json;
+use management::schemas::Decoded;
 use node::Node;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::publish::properties_json;
 use crate::rest::{Answer, Code, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, endpoint_table};
-use crate::schemas::Decoded;
-use crate::state::Admin;
 
 /// Number of topics that are scanned under one lock. Publishers of retained messages wait meanwhile.
 const STEP: usize = 1_000;

@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use broker::retained::Branch;
+use management::Admin;
+use management::watches::traffic::MessagePreview;
 use node::Node;
 use observe::traffic_sample::Sample;
 use platform::Clock;
@@ -13,8 +15,6 @@ use serde::{Deserialize, Serialize};
 
 use super::links::Echo;
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query};
-use crate::state::Admin;
-use crate::watches::traffic::MessagePreview;
 
 /// Default and maximum number of branches in a page.
 const ROWS: usize = 100;

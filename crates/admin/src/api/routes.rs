@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker::routing::routes::split_shared_filter;
+use management::Admin;
 use node::Node;
 use serde::{Deserialize, Serialize};
 
 use crate::rest::{Refusal, Result, Scope, query, query_table};
-use crate::state::Admin;
 
 /// A topic filter, and the name of a node.
 type Route = (Arc<str>, String);

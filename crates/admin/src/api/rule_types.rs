@@ -6,13 +6,13 @@ use axum::http::StatusCode;
 use integration::catalog::{self, ACTION_TYPES, RESOURCE_TYPES};
 use integration::component::{ActionType, ResourceType};
 use integration::form::{Field, FieldKind, Label};
+use management::Admin;
 use rules::{Column, EventType};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/actions" actions, "Lists the types of actions with their parameters." -> Vec<ActionForm> where ["for"];
@@ -176,8 +176,8 @@ fn field_form((field, order): (&Field, usize)) -> (&'static str, Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rule_engine::metrics::Snapshot;
     use crate::tests::check_reference_page;
+    use management::rule_engine::metrics::Snapshot;
 
     const INTRODUCTION: &str = r#"# Actions and resources of rules
 

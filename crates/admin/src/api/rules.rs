@@ -10,24 +10,23 @@ use std::time::Duration;
 use integration::definition::{OnActionFailed, Rule, for_each_action_mut};
 use integration::engine::{self, InvalidRule, RuleStatus};
 use integration::warnings::refuse_rule_mistakes;
-use node::NodeEvent;
+use management::Admin;
+use management::access::records;
+use management::rule_engine::draft::Draft;
+use management::rule_engine::fields::Fields;
+use management::rule_engine::import::inherit_action_ids;
+use management::rule_engine::rollout::{apply_on_all_nodes, delete_removed_action_buffers};
+use management::rule_engine::secrets;
+use management::rule_engine::store::Tables;
 use platform::Clock;
 use rules::{Dialect, Statement};
 use schemars::JsonSchema;
 use serde_json::{Map, Value};
-use tokio::sync::OwnedMutexGuard;
 use tokio::task::JoinSet;
 
-use crate::access::records;
 use crate::rest::{
     Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
-use crate::rule_engine::draft::Draft;
-use crate::rule_engine::fields::Fields;
-use crate::rule_engine::import::inherit_action_ids;
-use crate::rule_engine::store::Tables;
-use crate::rule_engine::{declared, secrets};
-use crate::state::Admin;
 use trial::AnswerOrTestResult;
 use view::RuleView;
 
@@ -47,14 +46,11 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    /// The node replies when it uses all rules and resources that it has received.
-    "ApplyRules" ApplyRules -> () = |admin| admin.rules.apply().await;
-    /// The same, with the counters of these rules.
+    /// The node applies the rules that it has received, and replies with the counters of these.
     "RuleStatuses" RuleStatuses(ids: Vec<String>) -> BTreeMap<String, RuleStatus> = |admin| {
         admin.rules.apply().await;
         ids.iter().filter_map(|id| Some((id.clone(), admin.integration.engine.rule_status(id)?))).collect()
     };
-    "RulesDigest" RulesDigest -> Option<[u8; 32]> = |admin| Some(admin.rules.lock().await.ok()?.rules.digest());
     "ResetRuleMetrics" ResetMetrics(id: String) -> () = |admin| admin.integration.engine.reset_metrics(&id);
     "SampleForRule" Sample(sql: String) -> Option<Value> =
         |admin| engine::capture_event(&admin.node, &Statement::compile(&sql).ok()?, SAMPLE_WAIT).await;
@@ -136,59 +132,6 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     Ok(answer)
 }
 
-/// Waits until all running nodes have the same rules, or until the query for their digests fails.
-pub(crate) async fn wait_for_same_rules(admin: &Admin) {
-    while query::ask_cluster(admin, RulesDigest).await.is_ok_and(|all| all.windows(2).any(|pair| pair[0] != pair[1])) {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
-/// After a join, accepts clients again once this node runs the rules, the web hook and the bridges of its new cluster.
-pub(crate) async fn admit_clients_after_join(admin: &Admin) {
-    if let Some(arrived_at) = admin.node.awaited_rules().await {
-        crate::v5::cluster_files::wait_until_applied(admin).await;
-        super::settings::rollout::apply_received_changes(admin).await;
-        declared::apply(admin).await;
-        admin.rules.apply().await;
-        admin.node.confirm_rules_run(arrived_at).await;
-    }
-}
-
-/// Calls [`admit_clients_after_join`] after each join. Runs until the future is dropped.
-pub(crate) async fn admit_clients_after_joins(admin: Arc<Admin>) {
-    let has_changed = admin.node.notify_on_events(|event| matches!(event, NodeEvent::RecordsReplaced));
-    loop {
-        admit_clients_after_join(&admin).await;
-        has_changed.notified().await;
-    }
-}
-
-/// Writes the changes of a draft, and returns when all running nodes use them. `tables` is the lock under which it was made.
-pub(crate) async fn commit(admin: &Admin, tables: OwnedMutexGuard<Tables>, draft: Draft) -> Result<()> {
-    if draft.writes.is_empty() {
-        return Ok(());
-    }
-    records::write(&admin.node, draft.writes.into_iter().collect()).await?;
-    drop(tables);
-    query::ask_cluster(admin, ApplyRules).await?;
-    for id in &draft.rules_with_buffers {
-        delete_removed_action_buffers(admin, id).await?;
-    }
-    for id in &draft.other_rules {
-        // These rules seldom have buffers, so their change does not need a quorum.
-        drop(delete_removed_action_buffers(admin, id).await);
-    }
-    Ok(())
-}
-
-/// Deletes a rule's buffers in the Raft log whose actions were removed. All running nodes have stopped writing to them.
-pub(crate) async fn delete_removed_action_buffers(admin: &Admin, id: &str) -> Result<()> {
-    let tables = admin.rules.lock().await?;
-    let kept =
-        tables.rules.by_id.get(id).into_iter().flat_map(Rule::all_actions).map(|action| action.id.clone()).collect();
-    admin.integration.engine.delete_buffers(id, kept).await.map_err(Refusal::no_quorum)
-}
-
 /// Checks a rule, and writes it with the ids of its actions.
 async fn check_and_save_rule(admin: &Admin, tables: &Tables, mut rule: Rule) -> Result<Rule> {
     let earlier = tables.rules.by_id.get(&rule.id);
@@ -234,7 +177,7 @@ async fn check_and_save_rule(admin: &Admin, tables: &Tables, mut rule: Rule) -> 
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     admin.rules.remove(&admin.rules.lock().await?.rules, &request.path_part("id")).await?;
-    query::ask_cluster(admin, ApplyRules).await?;
+    apply_on_all_nodes(admin).await?;
     delete_removed_action_buffers(admin, &request.path_part("id")).await?;
     Answer::ok()
 }
@@ -317,8 +260,12 @@ async fn sample(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
 
 /// Answers with a rule and its counters. `warnings` are additional warnings about the request.
 async fn answer_with_rule(admin: &Admin, rule: Rule, warnings: Vec<String>) -> Result<Answer> {
-    let of_schemas =
-        crate::schemas::rule_warnings(&admin.node, &admin.integration.schemas.registry(), &rule.rawsql, rule.dialect);
+    let of_schemas = management::schemas::rule_warnings(
+        &admin.node,
+        &admin.integration.schemas.registry(),
+        &rule.rawsql,
+        rule.dialect,
+    );
     let mut view = rule_views_with_counters(admin, vec![rule]).await?.pop();
     if let Some(view) = &mut view {
         view.warnings.extend(warnings.into_iter().chain(of_schemas));

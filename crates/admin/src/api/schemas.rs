@@ -1,18 +1,18 @@
 //! The endpoints of the schemas of payloads (ADR 0156).
 
 use ::schemas::Schema;
+use management::Admin;
+use management::access::records;
+use management::manifest::settling::settle;
+use management::refusal::run_blocking;
+use management::schemas::{RuleText, SchemaEntry, broken_rule, check_limits, definitions, record_write};
 use mqtt::tenant;
 use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
 
-use super::manifest::settle;
-use crate::access::records;
 use crate::rest::answer::Done;
-use crate::rest::refusal::run_blocking;
 use crate::rest::request::parse_item;
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
-use crate::schemas::{RuleText, SchemaEntry, broken_rule, check_limits, definitions, record_write};
-use crate::state::Admin;
 
 /// Locked between the check of a change and its write.
 static TURN: Mutex<()> = Mutex::const_new(());

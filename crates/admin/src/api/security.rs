@@ -2,11 +2,11 @@
 
 use auth::Kind;
 use axum::http::Method;
+use management::Admin;
+use management::exposures;
 use security::{Report, StoredChange};
 
-use crate::exposures;
 use crate::rest::{Answer, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/security" show, "Returns who gets in at each port of this node, and the weaknesses with their remedies." -> Report;

@@ -2,20 +2,19 @@
 
 pub mod changes;
 pub mod comparison;
-pub mod rollout;
 
 use std::sync::Arc;
 
 use config::{EditedSetting, InactiveValue, ListedSetting, Problem, Settings, Values};
+use management::Admin;
+use management::refusal::run_blocking;
+use management::settings::report::{Report, source_name};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use self::changes::{PastChange, ReloadBody, SettingsBody, UndoBody, change, history, reload, undo};
 use self::comparison::{ClusterSettings, ComparableSettings, compare_nodes};
-use crate::rest::refusal::run_blocking;
 use crate::rest::{Answer, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table};
-use crate::settings::report::{Report, source_name};
-use crate::state::Admin;
 
 /// Maximum number of configuration file errors in an answer.
 const ERRORS_MAX: usize = 20;

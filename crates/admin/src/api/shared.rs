@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use config::SharedStrategy;
+use management::Admin;
 use node::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::routes::{RouteSelection, replicated_routes};
 use crate::rest::{Answer, Endpoint, Listing, Request, Result, Scope, endpoint_table, query, query_table};
-use crate::state::Admin;
 
 /// Maximum number of members that a node lists for one group.
 const MEMBERS_MAX: usize = 1_000;

@@ -1,19 +1,19 @@
 //! The test of unsaved settings for single sign-on. It is a whole login at the provider, but gives no session.
 
 use config::{ClusterValues, ReloadSection, SingleSignOn};
+use management::Admin;
+use management::Requester;
+use management::access::people::Grant;
+use management::auth_sources::refusal;
+use management::refusal::run_blocking;
+use management::settings::edits::EditRequest;
+use management::settings::report::{Fault, Faults, fault_lines};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sso::{Attempt, Callback, Claims, Failure, Person, Provider, Purpose};
 
-use super::settings::changes::Requester;
-use crate::access::people::Grant;
 use crate::http::cookie;
-use crate::rest::refusal::run_blocking;
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table};
-use crate::settings::edits::EditRequest;
-use crate::settings::report::{Fault, Faults, fault_lines};
-use crate::sources::refusal;
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     POST "/api/v4/sso/test" test, "Tests unsaved settings of single sign-on. Returns the address of a login, and with its callback the claims and the role. Fields: set, attempt, callback." (SsoTestBody) -> SsoTestJson;
@@ -41,8 +41,8 @@ struct SsoTestJson {
 }
 
 async fn test(admin: &Admin, request: Request) -> Result<Answer> {
-    let SsoTestBody { set, attempt, callback } = super::sources::body_of(&request)?;
-    let settings = unsaved_settings(admin, set, &Requester::from_request(&request)).await?;
+    let SsoTestBody { set, attempt, callback } = super::auth_sources::body_of(&request)?;
+    let settings = unsaved_settings(admin, set, &request.requester()).await?;
     let secret = attempt.unwrap_or_else(cookie::new_key);
     let attempt = Attempt { settings: &settings, purpose: Purpose::Test, secret: &secret };
     let failed = |why: Failure| SsoTestJson { cause: Some(why.to_string()), ..SsoTestJson::default() };

@@ -8,6 +8,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use broker::access::AclSubject;
+use management::Admin;
+use management::namespace::unmounted_filter;
 use mqtt::QoS;
 use mqtt::packet::{RetainHandling, SubscriptionOptions};
 use node::Node;
@@ -18,13 +20,11 @@ use serde_json::Value;
 use super::clients;
 use super::routes::{RouteSelection, replicated_routes};
 use crate::rest::client_index::{ClientSelector, ListItemKind, STEP, select_clients};
-use crate::rest::namespace::unmounted_filter;
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
     Answer, Code, Done, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, Scope, endpoint_table, query,
     query_table, silent,
 };
-use crate::state::Admin;
 use filter::{FILTERS, SubscriptionFilter};
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {

@@ -1,5 +1,7 @@
 //! Telemetry: the usage reports that EMQ X 4.4 sends to its vendor. FlockMQ sends none, but the API still returns the data.
 
+use management::Admin;
+use management::plugins::handle::ModuleList;
 use node::Node;
 use observe::metrics::Values;
 use platform::product::VERSION;
@@ -7,9 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::modules::local_modules;
-use crate::plugins::handle::ModuleList;
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/telemetry/status" status, "Returns that no usage data is sent." -> Status;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use management::Admin;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -13,13 +14,12 @@ use tokio::task::{AbortHandle, JoinSet};
 use crate::rest::page::Listing;
 use crate::rest::schema::JsonOrCsv;
 use crate::rest::{Answer, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table};
-use crate::state::Admin;
-pub use crate::usage::Usage;
-use crate::usage::census::{TENANT_RECORDS, has_tenants};
-use crate::usage::history::UsageSample;
-use crate::usage::ledger::TenantLedgers;
-use crate::usage::report::{Changes, Cursor};
-use crate::usage::{RATE_ROUNDS, ROUND_MS, signals};
+pub use management::usage::Usage;
+use management::usage::census::{TENANT_RECORDS, has_tenants};
+use management::usage::history::UsageSample;
+use management::usage::ledger::TenantLedgers;
+use management::usage::report::{Changes, Cursor};
+use management::usage::{RATE_ROUNDS, ROUND_MS, signals};
 
 const SAVE_EVERY: Duration = Duration::from_secs(2);
 const SAVE_PAUSE_PER_TENANT: Duration = Duration::from_micros(500);
@@ -190,7 +190,7 @@ pub async fn save(admin: &Admin) {
     };
     if let Some(ledgers) = changed {
         let data_dir = admin.node.settings().node.data_dir.clone();
-        drop(crate::rest::refusal::run_blocking(move || ledgers.save(&data_dir)).await);
+        drop(management::refusal::run_blocking(move || ledgers.save(&data_dir)).await);
     }
 }
 

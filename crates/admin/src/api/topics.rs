@@ -1,5 +1,6 @@
 //! The list of all endpoint groups ("topics") of the REST API.
 
+use management::query::{self, Responder};
 use serde_json::Value;
 
 use super::{
@@ -10,7 +11,6 @@ use super::{
     telemetry, traces, users, web_hook,
 };
 use crate::rest::Endpoint;
-use crate::rest::query::{self, Responder};
 
 /// A group of endpoints: its tag in the OpenAPI document, its endpoints, and its queries between nodes.
 pub(super) struct EndpointGroup(pub &'static str, pub &'static [Endpoint], pub &'static [Responder]);
@@ -25,9 +25,9 @@ pub(super) static TOPICS: &[EndpointGroup] = &[
     EndpointGroup("drops", drops::ENDPOINTS, drops::QUERIES),
     EndpointGroup("clients", clients::ENDPOINTS, clients::QUERIES),
     EndpointGroup("sessions", absent::ENDPOINTS, absent::QUERIES),
-    EndpointGroup("queues", super::queues::ENDPOINTS, crate::queues::reader::RESPONDERS),
-    EndpointGroup("declared_queues", super::declared::QUEUES, &[]),
-    EndpointGroup("streams", super::declared::STREAMS, &[]),
+    EndpointGroup("queues", super::queues::ENDPOINTS, management::queue_view::reader::QUERIES),
+    EndpointGroup("declared_queues", super::streams::QUEUES, &[]),
+    EndpointGroup("streams", super::streams::STREAMS, &[]),
     EndpointGroup("payload_schemas", super::schemas::ENDPOINTS, &[]),
     EndpointGroup("history", history::ENDPOINTS, history::QUERIES),
     EndpointGroup("durable", durable::ENDPOINTS, durable::QUERIES),
@@ -45,28 +45,30 @@ pub(super) static TOPICS: &[EndpointGroup] = &[
     EndpointGroup("bans", bans::ENDPOINTS, &[]),
     EndpointGroup("users", users::ENDPOINTS, &[]),
     EndpointGroup("user_import", super::user_import::ENDPOINTS, &[]),
-    EndpointGroup("login_keys", &[], super::login_keys::QUERIES),
+    EndpointGroup("login_keys", &[], management::access::login_keys::QUERIES),
     EndpointGroup("acl", acl::ENDPOINTS, acl::QUERIES),
     EndpointGroup("acl_lists", super::acl_lists::ENDPOINTS, &[]),
     EndpointGroup("acl_file", super::acl_file::ENDPOINTS, &[]),
     EndpointGroup("back_ends", back_ends::ENDPOINTS, back_ends::QUERIES),
-    EndpointGroup("sources", super::sources::ENDPOINTS, &[]),
+    EndpointGroup("sources", super::auth_sources::ENDPOINTS, &[]),
     EndpointGroup("security", super::security::ENDPOINTS, super::security::QUERIES),
     EndpointGroup("explain", explain::ENDPOINTS, explain::QUERIES),
-    EndpointGroup("tenants", super::tenants::ENDPOINTS, super::tenants::QUERIES),
-    EndpointGroup("tenant_deletion", &[], super::tenants::deletion::RESPONDERS),
+    EndpointGroup("tenants", super::tenants::ENDPOINTS, management::tenants::changes::QUERIES),
+    EndpointGroup("tenant_deletion", &[], management::tenants::deletion::QUERIES),
     EndpointGroup("accounts", accounts::ENDPOINTS, &[]),
     EndpointGroup("sso", super::single_sign_on::ENDPOINTS, &[]),
     EndpointGroup("tenant_usage", super::tenant_usage::ENDPOINTS, super::tenant_usage::QUERIES),
     EndpointGroup("measured", measured::ENDPOINTS, measured::QUERIES),
     EndpointGroup("rules", rules::ENDPOINTS, rules::QUERIES),
     EndpointGroup("buffers", buffers::ENDPOINTS, buffers::QUERIES),
+    EndpointGroup("rules_rollout", &[], management::rule_engine::rollout::QUERIES),
+    EndpointGroup("buffer_counts", &[], management::rule_engine::buffers::QUERIES),
     EndpointGroup("dead_letters", dead_letters::ENDPOINTS, dead_letters::QUERIES),
     EndpointGroup("resources", resources::ENDPOINTS, resources::QUERIES),
     EndpointGroup("rule_types", rule_types::ENDPOINTS, &[]),
     EndpointGroup("modules", modules::ENDPOINTS, modules::QUERIES),
     EndpointGroup("settings", settings::ENDPOINTS, settings::QUERIES),
-    EndpointGroup("settings_rollout", &[], settings::rollout::RESPONDERS),
+    EndpointGroup("settings_rollout", &[], management::settings::rollout::QUERIES),
     EndpointGroup("telemetry", telemetry::ENDPOINTS, &[]),
     EndpointGroup("alarms", alarms::ENDPOINTS, alarms::QUERIES),
     EndpointGroup("log", log::ENDPOINTS, &[]),
@@ -82,8 +84,8 @@ pub(super) static TOPICS: &[EndpointGroup] = &[
     EndpointGroup("bridges", bridges::ENDPOINTS, bridges::QUERIES),
     EndpointGroup("links", links::ENDPOINTS, links::QUERIES),
     EndpointGroup("data", data::ENDPOINTS, data::QUERIES),
-    EndpointGroup("manifest", super::manifest::ENDPOINTS, super::manifest::QUERIES),
-    EndpointGroup("shared_files", &[], crate::v5::cluster_files::RESPONDERS),
+    EndpointGroup("manifest", super::manifest::ENDPOINTS, management::manifest::settling::QUERIES),
+    EndpointGroup("shared_files", &[], management::cluster_files::QUERIES),
     EndpointGroup("audit", audit::ENDPOINTS, audit::QUERIES),
     EndpointGroup("dashboard_sessions", &[], dashboard_sessions::QUERIES),
 ];

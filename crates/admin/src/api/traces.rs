@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use management::Admin;
 use observe::packet_trace::{TRACES_MAX, Trace, TraceTarget};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/log/traces" traces, "Lists the traces of this node." -> Vec<TraceJson>;

@@ -6,16 +6,16 @@ use auth::Kind;
 use auth::user_file::{SecretColumn, SuperuserWords};
 use config::{HashScheme, SourcePurpose, UserHash};
 use emqx4::lenient;
+use management::Admin;
+use management::access::import_jobs::{ImportJob, ImportProgress, ListedJob};
+use management::access::tenant_state::check_tenant;
+use management::access::user_import::{self, ImportOptions, ImportedUsers};
+use management::access::users::UserStore;
+use management::refusal::run_blocking;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::access::import_jobs::{ImportJob, ImportProgress, ListedJob};
-use crate::access::tenant_state::check_tenant;
-use crate::access::user_import::{self, ImportOptions, ImportedUsers};
-use crate::access::users::UserStore;
-use crate::rest::refusal::run_blocking;
 use crate::rest::{Answer, Endpoint, Namespace, Refusal, Request, Result, endpoint_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/auth_groups" [Tenants] groups, "Lists the groups of built-in users, once for each kind of name that they have." -> Vec<UserGroup>;
@@ -138,7 +138,7 @@ async fn import(admin: &Admin, request: Request) -> Result<Answer> {
             source.map_or(Kind::Username, |(_, source)| Kind::of_users(source))
         }
     };
-    let mut store = UserStore::of_known_group(&admin.node, &request, &file.group, kind)?;
+    let mut store = UserStore::of_known_group(&admin.node, &request.namespace, &file.group, kind)?;
     if let Some(tenant) = file.tenant.as_deref() {
         if !request.namespace.includes(Some(tenant)) {
             return Err(Refusal::bad_parameter("the users cannot belong to another tenant"));

@@ -6,15 +6,15 @@ use auth::passwords::RANDOM_PASSWORD_BYTES_MIN;
 use auth::{Kind, User, is_valid_name};
 use config::UserHash;
 use emqx4::lenient;
+use management::Admin;
+use management::access::user_owners::UserFields;
+use management::access::users::{Secret, UserStore};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::access::user_owners::UserFields;
-use crate::access::users::{Secret, UserStore};
 use crate::rest::schema::{ObjectOrEmpty, OneOrMore, OptionalData};
 use crate::rest::{Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, endpoint_table, request};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/auth_clientid" [Tenants] list(Kind::ClientId), "Lists the client ids that have a password. Filters: clientid, _like_clientid, group." -> Listing<UserJson> where ["clientid", "_like_clientid", "group"];
@@ -151,7 +151,7 @@ fn valid_name(name: &str) -> Result<&str> {
 
 /// Returns the users of the group that the query string names.
 fn store_of(admin: &Admin, kind: Kind, request: &Request) -> Result<UserStore> {
-    UserStore::of_known_group(&admin.node, request, request.query("group").unwrap_or_default(), kind)
+    UserStore::of_known_group(&admin.node, &request.namespace, request.query("group").unwrap_or_default(), kind)
 }
 
 async fn list(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
@@ -223,7 +223,7 @@ async fn update(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     let unknown = Refusal::new(Code::BadParameter, "noexisted", format!("there is no {} {name}", kind.as_str()));
     let former = store.find(&admin.node, &name).and_then(|user| user.tenant);
     let has_moved = store.update(&admin.node, &name, secret, &fields).await?.ok_or(unknown)?.tenant != former;
-    let warning = has_moved.then(|| crate::access::moved_users::left_behind(&admin.node, former.as_deref()));
+    let warning = has_moved.then(|| management::access::moved_users::left_behind(&admin.node, former.as_deref()));
     Ok(Answer::ok()?.with_warnings(warning.as_slice()))
 }
 

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use management::Admin;
+use management::query::{self, Query};
+use management::watches::Watch;
+use management::watches::traffic::Traffic;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::rest::query::{self, Query};
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query_table, silent};
-use crate::state::Admin;
-use crate::watches::Watch;
-use crate::watches::traffic::Traffic;
 
 /// Time limit for the reply of a node. It is far below the lease, so that a frozen node does not end a watch.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,11 +1,11 @@
 //! The state and the backlog of the plugin `emqx_web_hook`.
 
 use integration::delivery::QueueMetrics;
+use management::Admin;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, query_table};
-use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/web_hook" status, "Returns the backlog and the last error of the web hook on each running node." -> Vec<WebHookStatus>;

@@ -1,13 +1,13 @@
 //! Commands about the accounts of operators: `mgmt` for applications, `admins` for users of the dashboard.
 
 use hyper::Method;
+use management::access::first_password::{new_password, read_first_password};
 use serde_json::{Value, json};
 
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::escape_control_characters;
-use crate::access::first_password::{new_password, read_first_password};
 use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {

@@ -11,6 +11,7 @@ use hyper::body::Bytes;
 use hyper::client::conn::http1::SendRequest;
 use hyper::{Method, Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
+use management::namespace::TENANT_PARAMETER;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -20,7 +21,6 @@ use super::failure::{Failure, Refused};
 use super::remote::{self, Server};
 use crate::http::socket;
 use crate::rest::answer::TOTAL_HEADER;
-use crate::rest::namespace::TENANT_PARAMETER;
 
 /// Time limit for GET requests. The node itself allows 10 s for the answers of other nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);

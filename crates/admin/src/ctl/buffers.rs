@@ -2,6 +2,7 @@
 
 use hyper::Method;
 use integration::delivery::QueueMetrics;
+use management::rule_engine::buffers::NodeBuffer;
 use platform::format::local_time;
 use serde_json::Value;
 
@@ -10,7 +11,6 @@ use super::command::{Command, CommandCall, command_table};
 use super::failure::Outcome;
 use super::rules::dead_letter_line;
 use super::term::escape_control_characters;
-use crate::api::buffers::NodeBuffer;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "buffers list" => |call| call.print_list("/api/v4/buffers", buffer_line), "Show backlog, delay and last error of each action, the web hook and each bridge";

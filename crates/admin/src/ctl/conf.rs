@@ -2,6 +2,7 @@
 
 use config::cluster_values::{is_key, object_prefix, unknown_key_message};
 use hyper::Method;
+use management::settings::report::{ChangedSetting, Report, SettingEffect};
 use platform::format::local_time;
 use serde_json::{Map, Value, json};
 
@@ -12,7 +13,6 @@ use super::term::escape_control_characters;
 use crate::api::settings::SourcedValue;
 use crate::api::settings::changes::PastChange;
 use crate::api::settings::comparison::{ClusterSettings, ComparedSetting};
-use crate::settings::report::{ChangedSetting, Report, SettingEffect};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "conf show" => show, "Show all settings with their sources";

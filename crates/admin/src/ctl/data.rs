@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use management::transfer::Progress;
+use management::transfer::import::Imported;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -11,8 +13,6 @@ use super::failure::{Failure, Outcome};
 use super::options::{self, Parameter};
 use super::term::escape_control_characters;
 use crate::api::data::ExportFile;
-use crate::transfer::Progress;
-use crate::transfer::import::Imported;
 
 /// Time limit for an export or import. A million users take minutes.
 pub(crate) const JOB_TIMEOUT: Duration = Duration::from_secs(6 * 3600);

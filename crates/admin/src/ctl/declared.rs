@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::time::{Duration, Instant};
 
 use hyper::Method;
+use management::queue_view::message::{PayloadEncoding, QueuedMessage};
 use platform::format::local_time;
 use serde_json::{Value, json};
 
@@ -14,8 +15,7 @@ use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
 use super::options::{self, Parameter, invalid_options};
 use super::term::escape_control_characters;
-use crate::api::declared::messages::{DeadJob, HistoryPage, LetterPage, StoredMessage};
-use crate::queues::message::{PayloadEncoding, QueuedMessage};
+use crate::api::streams::messages::{DeadJob, HistoryPage, LetterPage, StoredMessage};
 
 pub(super) const QUEUES: &[Command] = command_table! {
     "queues list" => |call| list(call, "queues"), "List the declared queues, with their jobs, workers and dead letters";

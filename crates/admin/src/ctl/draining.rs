@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use hyper::Method;
+use management::draining::options::OptionFields;
+use management::draining::progress::{Progress, Stats};
 use serde_json::{Value, json};
 
 use super::api_client::percent_encode;
@@ -12,8 +14,6 @@ use super::term::{atom_list, erlang_atom, escape_control_characters};
 use crate::api::alarms::AlarmJson;
 use crate::api::coordinator::{ALREADY_STARTED, FAILED, NOT_STARTED};
 use crate::api::draining::{EvictionStatus, GlobalStatus, Status};
-use crate::draining::options::OptionFields;
-use crate::draining::progress::{Progress, Stats};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "rebalance start --evacuation [Options]" => start_evacuation, "Move all clients and sessions of this node to others. Options: --wait-health-check Secs, --conn-evict-rate PerSec, --wait-takeover Secs, --sess-evict-rate PerSec, --redirect-to \"Host:Port ...\", --migrate-to \"Node ...\"";

@@ -1,6 +1,7 @@
 //! Commands about modules and plugins: `modules`, `plugins`, and `telemetry`, which is a plugin in EMQ X 4.4.
 
 use hyper::Method;
+use management::plugins::handle::{ModuleChange, ModuleList};
 use serde_json::{Value, json};
 
 use super::api_client::percent_encode;
@@ -8,7 +9,6 @@ use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome, Refused};
 use super::term::escape_control_characters;
 use crate::api::modules::Module;
-use crate::plugins::handle::{ModuleChange, ModuleList};
 use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use broker::routing::routes::split_shared_filter;
 use hyper::Method;
+use management::queue_view::message::{PayloadEncoding, QueuedMessage};
 use platform::format::{size, uptime};
 
 use super::api_client::percent_encode;
@@ -15,9 +16,8 @@ use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
 use super::options::{self, Parameter};
 use super::term::escape_control_characters;
-use crate::queues::message::{PayloadEncoding, QueuedMessage};
-use crate::queues::page::QueuePage;
-use crate::queues::save::LastLine;
+use crate::api::queues::page::QueuePage;
+use crate::api::queues::save::LastLine;
 use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {

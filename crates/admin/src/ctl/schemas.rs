@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use hyper::Method;
+use management::schemas::{SchemaEntry, SchemaType};
 use serde_json::{Value, json};
 
 use super::api_client::percent_encode;
@@ -11,7 +12,6 @@ use super::failure::{Failure, Outcome};
 use super::options::{self, Parameter, invalid_options};
 use super::proto_files;
 use super::term::escape_control_characters;
-use crate::schemas::{SchemaEntry, SchemaType};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "schemas list" => list, "List the schemas of payloads";

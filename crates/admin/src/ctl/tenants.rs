@@ -2,6 +2,7 @@
 
 use config::value::byte_size;
 use hyper::Method;
+use management::tenants::changes::TenantDeletion;
 use serde_json::{Map, Value, json};
 
 use super::api_client::percent_encode;
@@ -9,7 +10,6 @@ use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
 use super::options::{self, Parameter, invalid_options};
 use super::term::escape_control_characters;
-use crate::api::tenants::TenantDeletion;
 
 const TENANTS: &str = "/api/v4/tenants";
 

@@ -1,5 +1,7 @@
 //! Formats values as Erlang terms, as they appear in the output of EMQ X 4.4.
 
+pub(crate) use management::audit::change::escape_control_characters;
+
 use node::status::ClusterStatus;
 use serde_json::Value;
 
@@ -55,28 +57,6 @@ pub(super) fn cluster_status(status: &ClusterStatus) -> String {
         [] => format!("Cluster status: [{{running_nodes,{running}}}]\n"),
         stopped => format!("Cluster status: [{{running_nodes,{running}}},\n {{stopped_nodes,{}}}]\n", sorted(stopped)),
     }
-}
-
-/// Escapes control characters in texts that clients choose, such as client ids and topics. Otherwise they could move the
-/// cursor of a terminal or imitate another line.
-pub(crate) fn escape_control_characters(text: &str) -> String {
-    // The second kind reverses the rest of a line.
-    let is_control = |c: char| c.is_control() || matches!(c, '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}');
-    if !text.chars().any(|c| is_control(c) || c == '\\') {
-        return text.to_owned();
-    }
-    let mut plain = String::with_capacity(text.len() + 8);
-    for c in text.chars() {
-        match c {
-            '\\' => plain.push_str("\\\\"),
-            '\n' => plain.push_str("\\n"),
-            '\r' => plain.push_str("\\r"),
-            '\t' => plain.push_str("\\t"),
-            c if is_control(c) => plain.push_str(&format!("\\x{{{:X}}}", u32::from(c))),
-            c => plain.push(c),
-        }
-    }
-    plain
 }
 
 #[cfg(test)]

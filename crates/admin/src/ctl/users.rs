@@ -11,6 +11,7 @@ use base64::prelude::BASE64_STANDARD;
 use config::text_file;
 use emqx4::ImportedData;
 use hyper::Method;
+use management::access::user_import::ImportedUsers;
 use serde_json::{Value, json};
 
 use super::api_client::percent_encode;
@@ -18,7 +19,6 @@ use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
 use super::options::{self, Parameter};
 use super::term::escape_control_characters;
-use crate::access::user_import::ImportedUsers;
 use crate::api::acl::AclRule;
 use crate::api::users::UserJson;
 use crate::rest::answer::Done;

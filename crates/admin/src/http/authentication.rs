@@ -14,6 +14,9 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
+use management::Admin;
+use management::access::people;
+use management::tenants::request_rate;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::json;
@@ -27,12 +30,10 @@ use super::preferences::{STRICT, prefers};
 use super::public_password::{KNOWN_PASSWORD, is_local};
 use super::rate::{FILES_MAX, REQUESTS_MAX, RateLimiter};
 use super::roles::{needed_role, reaches_accounts};
-use super::{cookie, cross_site, tenancy, tenant_rate};
-use crate::access::people;
+use super::{cookie, cross_site, tenancy};
 use crate::api::audit::{self, Author};
 use crate::api::dashboard_sessions;
 use crate::rest::request::{AccountName, AccountTenant, ApiKeyMarker, HttpPortMarker};
-use crate::state::Admin;
 
 /// Authenticates the requests to a port.
 pub(crate) struct Authenticator {
@@ -259,7 +260,7 @@ pub(super) async fn authorize_request(
     let own = principal.tenant.clone();
     let answer = answer_account(&authenticator, principal, peer, request, next);
     let answer = authenticator.admin.tenant_rates.run(own.as_deref(), answer).await;
-    with_security_headers(answer.unwrap_or_else(|| too_many_requests(tenant_rate::TOO_MANY, 1)))
+    with_security_headers(answer.unwrap_or_else(|| too_many_requests(request_rate::TOO_MANY, 1)))
 }
 
 /// Answers a request if the account has the role for it, and writes a change to the audit log.

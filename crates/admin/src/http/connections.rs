@@ -1,7 +1,6 @@
 //! Accepts and serves the connections of an HTTP port, with or without TLS.
 
 use std::convert::Infallible;
-use std::future::Future;
 use std::net::{SocketAddr, TcpListener as StdListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,6 +12,7 @@ use axum::http::uri::PathAndQuery;
 use axum::http::{Method, Uri};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
+use management::ports::PortOptions;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
@@ -34,38 +34,15 @@ pub(crate) struct Peer {
     pub is_encrypted: bool,
 }
 
-/// The connection limit and the TLS configuration of an HTTP port.
-#[derive(Clone)]
-pub struct PortOptions {
-    pub connections_max: usize,
-    /// Counts the open connections.
-    pub connections: Arc<AtomicU64>,
-    /// The TLS configuration for new connections, which is replaced when a certificate is renewed. `None` for plain HTTP.
-    pub tls: Option<tokio::sync::watch::Sender<Arc<rustls::ServerConfig>>>,
-}
-
-/// Serves a non-blocking listener until `stop` is ready. Connections beyond the limit wait in the accept queue.
-pub async fn serve(
-    listener: StdListener,
-    router: Router,
-    limits: PortOptions,
-    stop: impl Future<Output = ()>,
-) -> std::io::Result<()> {
+/// Serves a non-blocking listener until the future is dropped. Connections beyond the limit wait in the accept queue.
+pub async fn serve(listener: StdListener, router: Router, limits: PortOptions) -> std::io::Result<()> {
     let listener = TcpListener::from_std(listener)?;
     let permits = Arc::new(Semaphore::new(limits.connections_max.max(1)));
-    tokio::pin!(stop);
     // When the sender is dropped, each connection ends after its current request.
     let (_is_open, closed) = watch::channel(());
     loop {
-        let next = async {
-            let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
-            (permit, listener.accept().await)
-        };
-        let (permit, accepted) = tokio::select! {
-            next = next => next,
-            () = &mut stop => return Ok(()),
-        };
-        let (stream, address) = match accepted {
+        let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
+        let (stream, address) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
                 // The process is probably out of descriptors. Retry at a bounded rate.

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
-use super::sessions::{Digest, digest};
+use management::access::dashboard_sessions::{Digest, digest};
 
 /// Failed logins allowed per address before back-off: repeats of one wrong password, or different ones for one account.
 const FREE_ATTEMPTS: u32 = 5;

@@ -1,11 +1,11 @@
 //! The paths that are available on each HTTP port.
 
+pub(crate) use management::audit::SSO_CALLBACK;
+
 use auth::AccountKind;
 
 /// The two steps of a single sign-on.
 pub(crate) const SSO_LOGIN: &str = "/api/v4/sso/login";
-pub(crate) const SSO_CALLBACK: &str = "/api/v4/sso/callback";
-
 /// Paths that need no authentication.
 pub(crate) const OPEN: [&str; 8] = [
     "/status",

@@ -9,26 +9,30 @@ use axum::http::{Method, StatusCode};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, get, on, post};
+use management::Admin;
+use management::audit::change::Details;
+use management::concealing;
+use management::ports::PortServer;
+use management::refusal::{Code, Refusal};
 
 use super::authentication::{self, Authenticator};
+use super::connections;
 use super::paths::{is_about_accounts, is_path_available};
 use super::preferences::{self, STRICT, prefers};
 use super::socket::HostUser;
 use super::stray_tenant::RequestParts;
 use super::tenancy::{self, Denial, TENANT_BODY_BYTES_MAX};
 use super::{pages, selection, single_sign_on};
-use crate::access::closing_acl::OpenAcl;
-use crate::access::majority;
+use crate::api::closing_acl::OpenAcl;
 use crate::api::topics::endpoints;
 use crate::api::{audit, security};
-use crate::audit::change::Details;
-use crate::concealing;
 use crate::rest::Answer;
 use crate::rest::endpoint::Endpoint;
-use crate::rest::refusal::{Code, Refusal, http_error};
+use crate::rest::errors::http_error;
+use crate::rest::errors::{emqx4_response, socket_response, strict_response};
+use crate::rest::majority;
 use crate::rest::request::{self, AccountName, AccountTenant, HttpPortMarker, Request};
 use crate::rest::silent;
-use crate::state::Admin;
 use crate::v5::serve::{serve_port, serve_socket};
 
 /// Maximum size of a request body on the Unix socket, in bytes.
@@ -122,7 +126,7 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     match tenancy::admit(&admin.node, own.as_deref(), http.uri(), endpoint.audience) {
         Ok(namespace) => drop(http.extensions_mut().insert(namespace)),
         Err(Denial { status, message }) if is_on_port || is_strict => return (status, message).into_response(),
-        Err(Denial { message, .. }) => return Refusal::bad_parameter(message).into_response(),
+        Err(Denial { message, .. }) => return socket_response(&Refusal::bad_parameter(message)),
     }
     if own.is_some() {
         DefaultBodyLimit::max(TENANT_BODY_BYTES_MAX).apply(&mut http);
@@ -131,9 +135,9 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     let is_of_client = |word: &&str| http.uri().path().ends_with(*word);
     let is_delete = http.method() == Method::DELETE && !["/acl_cache", "/ratelimit", "/quota"].iter().any(is_of_client);
     let refuse = |refusal: Refusal| match () {
-        () if is_strict => refusal.into_strict_response(),
-        () if is_classic => refusal.into_emqx4_response(is_delete),
-        () => refusal.into_response(),
+        () if is_strict => strict_response(&refusal),
+        () if is_classic => emqx4_response(&refusal, is_delete),
+        () => socket_response(&refusal),
     };
     let is_change = audit::is_audited_change(http.method(), http.uri().path());
     let row_limit = admin.node.settings().management.row_limit;
@@ -192,4 +196,10 @@ async fn no_such_path() -> Response {
 async fn no_such_method() -> Response {
     let message = "that path has other methods";
     http_error(StatusCode::METHOD_NOT_ALLOWED, Code::Unknown, "method_not_allowed", message)
+}
+
+/// Returns the server of a port for one kind of account.
+pub fn port_server(admin: &Arc<Admin>, kind: AccountKind) -> PortServer {
+    let router = for_port(admin, kind);
+    Box::new(|listener, limits| Box::pin(connections::serve(listener, router, limits)))
 }

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use axum::http::Method;
+use management::Admin;
 use serde_json::Value;
 
 use super::paths::OPEN;
 use crate::api::topics::endpoints;
 use crate::rest::request::unknown_filter_message;
 use crate::rest::{Answer, Endpoint, Listing, Page, Request, Result, Scope};
-use crate::state::Admin;
 
 /// Maximum number of warnings in an answer.
 const WARNINGS_MAX: usize = 20;

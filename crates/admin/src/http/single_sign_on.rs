@@ -13,6 +13,9 @@ use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use config::SingleSignOn;
+use management::Admin;
+use management::access::people::Grant;
+use management::audit::change::{Details, sanitize_text};
 use serde_json::json;
 use sso::{Attempt, Callback, Claims, Failure, ProviderCache, Purpose, person_name};
 
@@ -21,11 +24,8 @@ use super::authentication::{Principal, client_address, client_address_text};
 use super::connections::Peer;
 use super::cookie;
 use super::paths::{SSO_CALLBACK, SSO_LOGIN};
-use crate::access::people::Grant;
 use crate::api::audit::{self, Author};
 use crate::api::dashboard_sessions;
-use crate::audit::change::{Details, sanitize_text};
-use crate::state::Admin;
 
 /// Time that a person has for the login at the provider.
 const ATTEMPT_SECONDS: u32 = 600;

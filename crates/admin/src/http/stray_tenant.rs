@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use axum::extract::Query;
 use axum::http::{Method, Uri};
+use management::namespace::TENANT_PARAMETER;
 use node::Node;
 use serde::de::IgnoredAny;
 
 use crate::rest::Namespace;
 use crate::rest::endpoint::Audience;
-use crate::rest::namespace::TENANT_PARAMETER;
 
 const FIELD: &str = "tenant";
 

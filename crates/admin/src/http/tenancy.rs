@@ -2,12 +2,12 @@
 
 use axum::extract::Query;
 use axum::http::{StatusCode, Uri};
+use management::access::tenant_state::check_tenant;
+use management::namespace::TENANT_PARAMETER;
 use node::Node;
 
-use crate::access::tenant_state::check_tenant;
 use crate::rest::Namespace;
 use crate::rest::endpoint::Audience;
-use crate::rest::namespace::TENANT_PARAMETER;
 
 /// Maximum size of a request body from the account of a tenant, in bytes.
 pub(crate) const TENANT_BODY_BYTES_MAX: usize = 8_000_000;

@@ -4,13 +4,14 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
+use management::Scope;
+use management::refusal::{Code, Refusal, Result};
+use management::silent;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::page::{Listing, Page};
-use super::refusal::{Code, Refusal, Result, json_response};
-use super::request::Scope;
-use super::silent;
+use super::errors::json_response;
+use crate::rest::page::{Listing, Page};
 
 /// The header with the number of an [`Answer::Lines`].
 pub const TOTAL_HEADER: &str = "x-total-count";

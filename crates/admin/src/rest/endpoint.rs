@@ -1,18 +1,16 @@
 //! A row of the table of endpoints, and the macro that writes such tables.
 
-use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::http::Method;
+use management::query::BoxFuture;
 
 use super::answer::Answer;
-pub use super::namespace::Audience;
-use super::refusal::Result;
 use super::request::Request;
 use super::schema::EndpointTypes;
-use crate::state::Admin;
-
-pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+use management::Admin;
+pub use management::namespace::Audience;
+use management::refusal::Result;
 
 /// A method and a path of the REST API.
 pub struct Endpoint {

@@ -1,13 +1,13 @@
 //! Pages of a list that consists of the lists of several nodes, one node after the other.
 
+use management::Admin;
+use management::Scope;
+use management::query::{self, Query, REPLY_BYTES_MAX};
+use management::refusal::{Code, Refusal, Result};
+use management::silent;
 use serde::{Deserialize, Serialize};
 
-use super::page::{Listing, Page};
-use super::query::{self, Query, REPLY_BYTES_MAX};
-use super::refusal::{Code, Refusal, Result};
-use super::request::Scope;
-use super::silent;
-use crate::state::Admin;
+use crate::rest::page::{Listing, Page};
 
 /// The range of a node's list that a query requests.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]

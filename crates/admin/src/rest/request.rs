@@ -8,17 +8,22 @@ use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request as HttpRequest};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::Response;
+use management::namespace::{Namespace, TENANT_PARAMETER};
+use management::refusal::{Code, Refusal, Result};
+use management::{Consent, Requester, Scope};
 use serde::de::{Deserialize, DeserializeOwned, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::namespace::{Namespace, TENANT_PARAMETER};
-use super::page::Page;
-use super::refusal::{Code, Refusal, Result, http_error};
+use super::errors::http_error;
 use crate::http::preferences::{EXTENDED, prefers};
+use crate::rest::page::Page;
 
 /// The node name in a path that means the node that answers. It cannot collide with real names, which contain an `@`.
 const SELF: &str = "self";
+
+/// The query parameter that allows the losses of a change.
+pub const CONSENT_PARAMETER: &str = "yes";
 
 /// Time limit for receiving a request's body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,17 +33,6 @@ const TENANT_ITEMS_MAX: usize = 1_000;
 
 /// Query parameters that are not filters: those for paging, and the cache-busting names that HTTP libraries add.
 const NO_FILTERS: [&str; 8] = ["_page", "_limit", "_", "_t", "t", "ts", "timestamp", "nocache"];
-
-/// The nodes that a request is about.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Scope {
-    /// The node that answers the request.
-    ThisNode,
-    /// A member of the cluster, by name. If it does not answer, the request fails with [`Refusal::node_down`].
-    Node(String),
-    /// All running nodes.
-    Cluster,
-}
 
 /// Marks a request on an HTTP port, whose answer must have the exact format of EMQ X 4.4. Holds the port's kind of account.
 #[derive(Debug, Clone, Copy)]
@@ -74,6 +68,7 @@ pub(crate) struct Request {
     /// The kind of account of the HTTP port that received the request. `None` for the Unix socket.
     pub port: Option<AccountKind>,
     is_classic: bool,
+    consent: Consent,
     /// The account that sent the request; see [`AccountName`].
     pub account: String,
     /// True for an application on the port of the dashboard. It must neither read nor change accounts.
@@ -104,6 +99,7 @@ impl Request {
             body: if body.is_null() { Bytes::new() } else { body.to_string().into() },
             port: Some(AccountKind::User),
             is_classic: true,
+            consent: Consent::Missing,
             account: account.to_owned(),
             is_api_key: kind == AccountKind::Application,
             is_administrator: false,
@@ -135,8 +131,9 @@ impl Request {
                 // On the HTTP ports filters may also be in the body, as in 4.4. If a name occurs twice, its first value
                 // wins.
                 let in_body = if body_selects { fields_as_text(&body) } else { Vec::new() };
-                let query =
+                let mut query: HashMap<_, _> =
                     query.into_iter().filter(|(name, _)| name != TENANT_PARAMETER).chain(in_body).rev().collect();
+                let consent = Consent::from_word(query.remove(CONSENT_PARAMETER).as_deref());
                 return Ok(Request {
                     own_name,
                     row_limit,
@@ -145,6 +142,7 @@ impl Request {
                     body,
                     port,
                     is_classic,
+                    consent,
                     account,
                     is_api_key,
                     is_administrator,
@@ -168,6 +166,21 @@ impl Request {
     /// True on the Unix socket, whose user may read every file that the node may read.
     pub fn owns_node(&self) -> bool {
         self.port.is_none()
+    }
+
+    pub fn requester(&self) -> Requester {
+        let Request { account, port: account_kind, is_api_key, .. } = self;
+        Requester {
+            account: account.clone(),
+            account_kind: *account_kind,
+            owns_node: self.owns_node(),
+            is_api_key: *is_api_key,
+        }
+    }
+
+    /// The consent to losses that `yes=true` gives.
+    pub fn consent(&self) -> Consent {
+        self.consent
     }
 
     /// The tenant inside which the request acts: that of its account, or the one that the platform names by `_tenant`.
@@ -237,6 +250,10 @@ impl Request {
     /// Sets a field of the query string.
     pub fn set_query(&mut self, name: &str, value: impl ToString) {
         self.query.insert(name.to_owned(), value.to_string());
+    }
+
+    pub fn set_consent(&mut self, consent: Consent) {
+        self.consent = consent;
     }
 
     /// Sets a parameter of the path.

@@ -8,7 +8,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde_json::{Map, Value, json};
 
 use super::answer::{Done, PageMeta, SilentMeta};
-use super::page::Listing;
+use crate::rest::page::Listing;
 
 /// The types of the request body and of the answer of an endpoint, and the names of its query parameters.
 pub struct EndpointTypes {

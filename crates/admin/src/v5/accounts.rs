@@ -2,14 +2,14 @@
 
 use auth::{Account, AccountKind, Role, passwords};
 use axum::http::StatusCode;
+use management::Admin;
+use management::access::accounts::{hash_password, now_secs, validate_account_name, validate_password};
+use management::access::users::TENANT_HASHING;
+use management::refusal::run_blocking;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::access::accounts::{hash_password, now_secs, validate_account_name, validate_password};
-use crate::access::users::TENANT_HASHING;
-use crate::rest::refusal::run_blocking;
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "users" Accounts list, "Lists the users of the dashboard.";

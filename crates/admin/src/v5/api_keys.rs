@@ -1,6 +1,8 @@
 //! API keys. They are the applications of `/api/v4`: the key is the id, and the routes find it by its name.
 
 use auth::{Account, AccountKind, Role};
+use management::Admin;
+use management::access::accounts::{derived_id, hash_password, now_secs, random_secret, validate_account_name};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -8,8 +10,6 @@ use serde_json::{Value, json};
 use super::accounts::{with_role, with_tenant};
 use super::time::{end_text, parse_seconds, rfc3339};
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::access::accounts::{derived_id, hash_password, now_secs, random_secret, validate_account_name};
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "api_key" Accounts list, "Lists the API keys.";

@@ -6,13 +6,13 @@ use auth::Kind;
 use auth::masking::SourceFields;
 use config::{NamedSource, Settings, SourcePurpose, SourceType};
 use emqx5::access::{Chain, id_of, read_element, source_document};
+use management::Admin;
+use management::access::users;
+use management::auth_sources::{self, Place};
+use management::cluster_files::store_pem;
 use serde_json::Value;
 
-use super::cluster_files::store_pem;
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::access::users;
-use crate::sources::{self, Place};
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "authentication" Viewer list, "Lists the authenticators in their order.";
@@ -71,7 +71,7 @@ pub(super) async fn apply_order(admin: &Admin, all: &[&NamedSource], field: &str
     if body.len() != all.len() || !all.iter().all(|source| order.iter().any(|named| named.name == source.name)) {
         return Err(Error::bad_request(format!("the list must have the {field} of each source once")));
     }
-    sources::reorder(admin, &order, request.requester()).await?;
+    auth_sources::reorder(admin, &order, request.requester()).await?;
     Reply::no_content()
 }
 
@@ -95,7 +95,7 @@ pub(super) async fn translate(
 /// Returns `name`, or a variant of it if another source has it.
 pub(super) fn free_name(settings: &Settings, purpose: SourcePurpose, name: &str) -> String {
     let mut names = [name.to_owned()].into_iter().chain((2..).map(|number: u32| format!("{name}_{number}")));
-    names.find(|name| sources::find(settings, purpose, name).is_err()).unwrap_or_default()
+    names.find(|name| auth_sources::find(settings, purpose, name).is_err()).unwrap_or_default()
 }
 
 fn document(source: &NamedSource) -> Value {
@@ -127,8 +127,8 @@ async fn create(admin: &Admin, request: Request) -> Result<Reply> {
         return Err(Error::conflict(format!("Authenticator '{id}' already exist")));
     }
     let name = free_name(&settings, purpose, &chain.source_name(kind));
-    sources::create(admin, (purpose, &name), fields, Place::Last, request.requester()).await?;
-    Reply::ok(&document(sources::find(&admin.node.settings(), purpose, &name)?))
+    auth_sources::create(admin, (purpose, &name), fields, Place::Last, request.requester()).await?;
+    Reply::ok(&document(auth_sources::find(&admin.node.settings(), purpose, &name)?))
 }
 
 async fn replace(admin: &Admin, request: Request) -> Result<Reply> {
@@ -143,7 +143,7 @@ async fn replace(admin: &Admin, request: Request) -> Result<Reply> {
         fields.insert(field.to_owned(), source.fields().remove(field).unwrap_or_default());
     }
     let wanted = if fields.get("user_id").is_some_and(|it| it == "clientid") { Kind::ClientId } else { Kind::Username };
-    sources::replace(admin, source, fields, request.requester()).await?;
+    auth_sources::replace(admin, source, fields, request.requester()).await?;
     if let Some(old) = source.built_in.as_ref().filter(|old| Kind::of_users(old) != wanted) {
         users::change_kind(&admin.node, &old.group, Kind::of_users(old), wanted).await?;
     }
@@ -153,7 +153,7 @@ async fn replace(admin: &Admin, request: Request) -> Result<Reply> {
 async fn remove(admin: &Admin, request: Request) -> Result<Reply> {
     let settings = admin.node.settings();
     let source = source_of(&settings, &request)?;
-    sources::remove(admin, source, request.requester()).await?;
+    auth_sources::remove(admin, source, request.requester()).await?;
     let is_used = |group: &str| {
         let now = admin.node.settings();
         let has_plugin = group.is_empty() && now.modules.plugins.is_on("emqx_auth_mnesia");
@@ -169,7 +169,7 @@ async fn move_to(admin: &Admin, request: Request) -> Result<Reply> {
     let settings = admin.node.settings();
     let source = source_of(&settings, &request)?;
     let place = parse_place(&chain_of(&settings, &request)?.sources(&settings), &request.path_part("position"))?;
-    sources::move_to(admin, source, &place, request.requester()).await?;
+    auth_sources::move_to(admin, source, &place, request.requester()).await?;
     Reply::no_content()
 }
 

@@ -3,16 +3,16 @@
 use auth::masking::SourceFields;
 use config::{NamedSource, Settings, SourcePurpose, SourceType, text_file};
 use emqx5::access::{DENY_ALL, id_of, settings_document, source_document, translate_settings};
+use management::Admin;
+use management::auth_sources::{self, Place};
+use management::refusal::run_blocking;
+use management::settings::changes;
+use management::settings::edits::EditRequest;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::authentication::{apply_order, free_name, parse_place, status, translate, with_id};
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::api::settings::changes;
-use crate::rest::refusal::run_blocking;
-use crate::settings::edits::EditRequest;
-use crate::sources::{self, Place};
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "authorization/settings" Viewer show_settings, "Returns no_match, deny_action and the settings of the cache.";
@@ -139,7 +139,7 @@ async fn create(admin: &Admin, request: Request) -> Result<Reply> {
     }
     let (kind, fields) = prepare(admin, body, None).await?;
     let name = free_name(&settings, purpose, kind.word());
-    sources::create(admin, (purpose, &name), fields, Place::First, request.requester()).await?;
+    auth_sources::create(admin, (purpose, &name), fields, Place::First, request.requester()).await?;
     Reply::no_content()
 }
 
@@ -150,21 +150,21 @@ async fn replace(admin: &Admin, request: Request) -> Result<Reply> {
         return Err(Error::bad_request("Type mismatch"));
     }
     let (_, fields) = prepare(admin, body, Some(source)).await?;
-    sources::replace(admin, source, fields, request.requester()).await?;
+    auth_sources::replace(admin, source, fields, request.requester()).await?;
     Reply::no_content()
 }
 
 async fn remove(admin: &Admin, request: Request) -> Result<Reply> {
     let settings = admin.node.settings();
     let source = source_of(&settings, &request)?;
-    sources::remove(admin, source, request.requester()).await?;
+    auth_sources::remove(admin, source, request.requester()).await?;
     let is_last = all_sources(&settings).iter().filter(|other| other.kind == source.kind).count() == 1;
     match source.kind {
         SourceType::File if !settings.modules.acl_internal && admin.node.has_edited_acl_file() => {
             admin.node.store_acl_file(None).await.map_err(Error::internal)?;
         }
         SourceType::BuiltIn if is_last && !settings.modules.plugins.is_on("emqx_auth_mnesia") => {
-            crate::access::acl::delete_all(&admin.node).await?;
+            management::access::acl::delete_all(&admin.node).await?;
         }
         _ => {}
     }
@@ -175,7 +175,7 @@ async fn move_to(admin: &Admin, request: Request) -> Result<Reply> {
     let (MoveBody { position }, settings) = (request.body()?, admin.node.settings());
     let source = source_of(&settings, &request)?;
     let place = parse_place(&all_sources(&settings), &position).map_err(|error| Error::bad_request(error.message))?;
-    sources::move_to(admin, source, &place, request.requester()).await?;
+    auth_sources::move_to(admin, source, &place, request.requester()).await?;
     Reply::no_content()
 }
 

@@ -2,13 +2,13 @@
 
 use auth::{Ban, BanTarget, Kind};
 use config::Pattern;
+use management::Admin;
+use management::access::bans::{self, now_secs};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::time::{end_text, parse_seconds, rfc3339};
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::access::bans::{self, now_secs};
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "banned" [Tenants] Viewer list, "Lists the bans. One filter of: clientid, username, peerhost, and like_ before these or peerhost_net.";

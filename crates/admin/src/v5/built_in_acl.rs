@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use auth::{AclRule, Action, Kind, Restriction};
 use config::SourcePurpose;
+use management::Admin;
+use management::access::acl::{self, IfExists};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::access::acl::{self, IfExists};
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "authorization/sources/built_in_database/rules/users" [Tenants] Viewer list(Kind::Username), "Lists the users with their ACL rules. Filter: like_username.";

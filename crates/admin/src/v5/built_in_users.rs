@@ -3,18 +3,18 @@
 use auth::User;
 use auth::user_file::SuperuserWords;
 use emqx5::access::Chain;
+use management::Admin;
+use management::access::import_jobs::ListedJob;
+use management::access::user_import::{self, ImportOptions};
+use management::access::user_owners::UserFields;
+use management::access::users::{Secret, UserStore};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::accounts::with_tenant;
 use super::authentication::with_id;
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::access::import_jobs::ListedJob;
-use crate::access::user_import::{self, ImportOptions};
-use crate::access::user_owners::UserFields;
-use crate::access::users::{Secret, UserStore};
 use crate::api::user_import::parse_column;
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "authentication/{id}/users" [Tenants] Viewer list, "Lists the built-in users. Filters: like_user_id, is_superuser.";

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::http::Method;
 use config::Settings;
+use management::Admin;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -13,7 +14,6 @@ use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::acl::CachedDecision;
 use crate::api::clients::filter::{ClientFilter, Range};
 use crate::api::clients::{self, Client};
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "clients" [Tenants] Viewer list, "Lists the clients. Filters: node, clientid and username (both may repeat), ip_address, conn_state, clean_start, proto_ver, like_clientid, like_username, and gte_ or lte_ with created_at or connected_at. `fields` selects fields.";

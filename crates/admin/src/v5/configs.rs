@@ -5,6 +5,13 @@ use std::path::Path;
 use axum::http::{Method, StatusCode};
 use config::{Origin, Settings};
 use emqx5::{Overlay, Tree, Trust, hocon};
+use management::Admin;
+use management::Requester;
+use management::plugins::handle::ApplyMode;
+use management::refusal::run_blocking;
+use management::settings::changes;
+use management::settings::edits::EditRequest;
+use management::settings::report::{SettingEffect, fault_lines};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -12,16 +19,10 @@ use super::listener_settings::check_switched_off;
 use super::rebalance::is_operator;
 use super::rules::{self, LoadMode};
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::api::settings::changes::{self, Requester};
 use crate::ctl::api_client::percent_encode;
 use crate::ctl::command::{Command, CommandCall, command_table};
 use crate::ctl::conf;
 use crate::ctl::failure::{Failure, Outcome};
-use crate::plugins::handle::ApplyMode;
-use crate::rest::refusal::run_blocking;
-use crate::settings::edits::EditRequest;
-use crate::settings::report::{SettingEffect, fault_lines};
-use crate::state::Admin;
 
 /// The name of a request's text in messages.
 const BODY: &str = "the body";
@@ -65,7 +66,7 @@ async fn show(admin: &Admin, request: Request) -> Result<Reply> {
         document = Map::from_iter([(key.to_owned(), section.ok_or_else(|| Error::bad_request("key_not_found"))?)]);
     }
     if request.caller.role < auth::Role::Administrator {
-        document.values_mut().for_each(crate::concealing::conceal);
+        document.values_mut().for_each(management::concealing::conceal);
     }
     if request.accepts_json() { Reply::ok(&document) } else { Reply::text(hocon::write(&document)) }
 }

@@ -7,6 +7,10 @@ use axum::http::StatusCode;
 use emqx5::rules::Unsupported;
 use emqx5::rules::documents::Name;
 use integration::definition::{Resource, Rule, SharedAction};
+use management::Admin;
+use management::rule_engine::draft::Draft;
+use management::rule_engine::rollout::commit;
+use management::rule_engine::store::Tables;
 use platform::Clock;
 use serde_json::Value;
 
@@ -16,10 +20,6 @@ use super::rules::metrics::Counted;
 use super::rules::storing::add_document;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::resources::reconnect_everywhere;
-use crate::api::rules::commit;
-use crate::rule_engine::draft::Draft;
-use crate::rule_engine::store::Tables;
-use crate::state::Admin;
 use bridges::{
     create as create_bridge, delete as delete_bridge, enable as enable_bridge, list as list_bridges,
     metrics as bridge_metrics, show as show_bridge, update as update_bridge,

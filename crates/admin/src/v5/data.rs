@@ -4,6 +4,9 @@ use std::path::Path;
 
 use emqx5::data::archive;
 use hyper::Method;
+use management::Admin;
+use management::transfer::Accounts;
+use management::transfer::import::ImportSource;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -13,9 +16,6 @@ use crate::api::data::{self, refusal};
 use crate::ctl::command::{Command, CommandCall, command_table};
 use crate::ctl::data::{JOB_TIMEOUT, import_and_say};
 use crate::ctl::failure::{Failure, Outcome};
-use crate::state::Admin;
-use crate::transfer::Accounts;
-use crate::transfer::import::ImportSource;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     POST "data/export" Administrator export, "Writes the data of the cluster to an archive in data/backup.";

@@ -5,17 +5,18 @@ use std::sync::Arc;
 use axum::http::{Method, StatusCode};
 use config::cluster_values::object_prefix;
 use emqx5::{Configuration, Overlay};
+use management::Admin;
+use management::cluster_files;
+use management::settings::changes;
+use management::settings::edits::EditRequest;
 use serde_json::{Map, Value, json};
 
 use super::configs::apply_json;
 use super::listeners::short_id;
 use super::rules::documents::{merge, without};
-use super::{Error, Reply, Request, Result, Route, cluster_files, route_table};
+use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::listeners::{self, ListenerChange};
-use crate::api::settings::changes;
 use crate::rest::Scope;
-use crate::settings::edits::EditRequest;
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     POST "listeners" Administrator create, "Adds the listener with this `type` and `name` on all nodes.";

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use management::Admin;
 use serde_json::{Value, json};
 
 use super::listener_settings::switched_off;
 use super::{Reply, Request, Result, Route, route_table};
 use crate::api::listeners::{self, ListenerJson};
 use crate::rest::Scope;
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "listeners" Viewer list, "Lists the listeners for MQTT, with their state on each node. Filter: type.";

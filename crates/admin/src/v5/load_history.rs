@@ -5,14 +5,14 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use axum::http::Method;
+use management::Admin;
+use management::load_history::{NodeMonitor, SPAN_MS_MAX};
 use platform::Clock;
 use serde_json::{Value, json};
 
 use super::metrics::Numbers;
 use super::nodes::no_such_node;
 use super::{Reply, Request, Result, Route, route_table};
-use crate::load_history::{NodeMonitor, SPAN_MS_MAX};
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "monitor" Viewer history, "Lists the load of the cluster in the last 7 days, or in the `latest` seconds.";

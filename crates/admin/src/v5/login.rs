@@ -6,6 +6,7 @@ use auth::AccountKind;
 use axum::http::{HeaderMap, StatusCode};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use management::Admin;
 use platform::Clock;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -17,7 +18,6 @@ use crate::api::dashboard_sessions;
 use crate::http::authentication::{AuthFailure, Authenticator, Principal, bearer_token, credentials};
 use crate::http::connections::Peer;
 use crate::http::cookie;
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     POST "login" Open login, "Returns a token for a user of the dashboard. Fields: username, password.";

@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use axum::http::Method;
 use base64::Engine;
+use management::Admin;
+use management::access::accounts::derived_id;
 use mqtt::Message;
 use platform::Clock;
 use serde_json::{Value, json};
 
 use super::time::rfc3339_ms;
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::access::accounts::derived_id;
 use crate::api::delayed::{self, DelayedMessage};
 use crate::api::retained::list_topics;
 use crate::rest::{Listing, Namespace};
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "mqtt/retainer/messages" [Tenants] Viewer retained, "Lists the retained messages, without payloads. Filter: topic, which may have wildcards.";

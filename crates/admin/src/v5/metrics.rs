@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use management::Admin;
 use serde_json::{Value, json};
 
 use super::nodes::no_such_node;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::nodes::{ValuesByNode, counters_of_all, details_of_all, stats_of_all};
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "stats" Viewer stats, "Lists the gauges of each node, or with `aggregate=true` those of the cluster.";

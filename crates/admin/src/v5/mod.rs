@@ -11,7 +11,6 @@ mod banned;
 mod built_in_acl;
 mod built_in_users;
 mod clients;
-pub(crate) mod cluster_files;
 mod commands;
 mod configs;
 mod connectors;

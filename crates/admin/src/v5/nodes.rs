@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::{Method, StatusCode};
+use management::Admin;
 use node::LifecyclePhase;
 use platform::product::PRODUCT;
 use serde_json::{Value, json};
@@ -13,7 +14,6 @@ use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::alarms::{AlarmJson, NodeAlarms};
 use crate::api::nodes::{NodeDetails, details_of_all, outage};
 use crate::rest::request::is_kubelet;
-use crate::state::Admin;
 
 /// The version whose API is served. Tools compare it to choose their requests, so the product's own version stands beside it.
 pub(super) const API_VERSION: &str = "5.8.9";

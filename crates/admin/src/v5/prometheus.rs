@@ -2,6 +2,7 @@
 
 mod objects;
 
+use management::Admin;
 use observe::metrics::{Kind, Labels, Metric, Values, prometheus_text};
 use serde_json::{Value, json};
 
@@ -13,7 +14,6 @@ use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::listeners;
 use crate::api::metrics::{group_of, json_number};
 use crate::rest::Scope;
-use crate::state::Admin;
 use objects::{access_control, data_integration};
 
 pub(super) const ROUTES: &[Route] = route_table! {

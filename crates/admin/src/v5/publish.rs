@@ -2,6 +2,7 @@
 
 use axum::http::StatusCode;
 use emqx4::lenient;
+use management::Admin;
 use mqtt::{Message, MessageRef, Properties, QoS, topic};
 use platform::Clock;
 use serde::Deserialize;
@@ -10,7 +11,6 @@ use serde_json::{Map, Value, json};
 
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::publish::{TEXT_BYTES_MAX, encode_properties, message_id, publish_all, qualify_all};
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     POST "publish" [Tenants] Operator publish, "Publishes a message: 200, or 202 without a subscriber. Fields: topic, payload, payload_encoding (plain, base64), qos, retain, properties.";

@@ -2,13 +2,13 @@
 
 use axum::http::StatusCode;
 use broker::queue_view::QueueName;
+use management::Admin;
+use management::queue_view::message::{PayloadEncoding, QueuedMessage};
 use serde_json::json;
 
 use super::{Error, Reply, Request, Result, Route, route_table};
+use crate::api::queues::page::PageRequest;
 use crate::api::queues::shared_group;
-use crate::queues::message::{PayloadEncoding, QueuedMessage};
-use crate::queues::page::PageRequest;
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "clients/{clientid}/mqueue_messages" [Tenants] Viewer of_client(QueueName::Queued), "Lists the queued messages of a client. Parameters: position, limit, payload, max_payload_bytes.";

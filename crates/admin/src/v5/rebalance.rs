@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use axum::http::{Method, StatusCode};
+use management::Admin;
 use serde_json::{Map, Value, json};
 
 use super::nodes::no_such_node;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::nodes::{outage, unavailable_reason};
-use crate::state::Admin;
 
 /// The API key that EMQX's operator creates for itself.
 const OPERATOR_KEY: &str = "emqx-operator-controller";

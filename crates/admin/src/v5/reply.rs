@@ -90,10 +90,10 @@ impl Reply {
         self.body.and_then(|(_, bytes)| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
     }
 
-    /// Applies [`crate::concealing::conceal`] to a JSON answer.
+    /// Applies [`management::concealing::conceal`] to a JSON answer.
     pub fn without_constants(mut self) -> Reply {
         if let Some((_, bytes)) = &mut self.body {
-            *bytes = crate::concealing::conceal_json(bytes);
+            *bytes = management::concealing::conceal_json(bytes);
         }
         self
     }

@@ -8,14 +8,15 @@ use auth::AccountKind;
 use axum::body::Bytes;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
+use management::{Consent, Requester};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::error::{Error, Result};
 use super::multipart::{self, Upload};
-use crate::api::settings::changes::Requester;
 use crate::http::authentication::{Authenticator, Principal};
 use crate::http::connections::Peer;
+use crate::rest::request::CONSENT_PARAMETER;
 use crate::rest::{Namespace, Page, Scope};
 
 /// Items of a page if the request names no limit.
@@ -128,8 +129,18 @@ impl Request {
         self.caller.kind == AccountKind::Application
     }
 
-    /// The caller, as a change of settings needs it.
+    /// The consent to losses that `yes=true` gives.
+    pub fn consent(&self) -> Consent {
+        Consent::from_word(self.query(CONSENT_PARAMETER))
+    }
+
+    /// The caller, as a change needs it.
     pub fn requester(&self) -> Requester {
-        Requester { account: self.caller.name.clone(), owns_node: self.port.is_none(), is_api_key: self.is_api_key() }
+        Requester {
+            account: self.caller.name.clone(),
+            account_kind: self.port.as_ref().map(|_| self.caller.kind),
+            owns_node: self.port.is_none(),
+            is_api_key: self.is_api_key(),
+        }
     }
 }

@@ -5,19 +5,20 @@ use config::{ClusterValues, ReloadSection, Settings};
 use emqx4::ImportedData;
 use emqx5::data::archive::Backup;
 use emqx5::{Overlay, Trust};
+use management::Admin;
+use management::Requester;
+use management::cluster_files;
+use management::plugins::handle::ApplyMode;
+use management::settings::changes::edit_settings;
+use management::settings::edits::EditRequest;
+use management::settings::report::{Faults, fault_lines};
+use management::transfer::import::{ImportContent, Imported};
+use management::transfer::setting_files::path_of;
+use management::transfer::{Accounts, Failure, Transfer};
 use platform::Clock;
 use serde_json::Value;
 
-use super::cluster_files;
 use super::rules::{self, LoadMode};
-use crate::api::settings::changes::{Requester, edit_settings};
-use crate::plugins::handle::ApplyMode;
-use crate::settings::edits::EditRequest;
-use crate::settings::report::{Faults, fault_lines};
-use crate::state::Admin;
-use crate::transfer::import::{ImportContent, Imported};
-use crate::transfer::setting_files::path_of;
-use crate::transfer::{Accounts, Failure, Transfer};
 
 /// An import whose tables are not converted yet, because that needs the new settings.
 struct Plan {

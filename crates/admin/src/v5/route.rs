@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use auth::Role;
 use axum::http::Method;
+use management::Admin;
+use management::query::BoxFuture;
 
 use super::error::Result;
 use super::reply::Reply;
 use super::request::Request;
-use crate::rest::endpoint::{Audience, BoxFuture};
-use crate::state::Admin;
+use crate::rest::endpoint::Audience;
 
 /// A method and a path of `/api/v5`.
 pub(crate) struct Route {

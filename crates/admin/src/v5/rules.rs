@@ -11,17 +11,18 @@ use emqx5::Overlay;
 use emqx5::rules::Unsupported;
 use emqx5::rules::documents::{Name, action_of_rule};
 use integration::definition::{Resource, Rule, SharedAction};
+use management::Admin;
+use management::refusal::run_blocking;
+use management::rule_engine::draft::Draft;
+use management::rule_engine::records::Definition;
+use management::rule_engine::rollout::commit;
 use platform::Clock;
 use serde_json::{Map, Value, json};
 
 use super::time::rfc3339_ms;
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::api::rules::{commit, reset_counters};
+use crate::api::rules::reset_counters;
 use crate::ctl::command::{Command, command_table};
-use crate::rest::refusal::run_blocking;
-use crate::rule_engine::draft::Draft;
-use crate::rule_engine::records::Definition;
-use crate::state::Admin;
 use documents::{Section, all_documents, merge, reads_source, rule_document, topics, without};
 
 pub(super) const ROUTES: &[Route] = route_table! {

@@ -1,12 +1,12 @@
 //! Single sections of the settings as JSON. A change is a layer of the configuration, as in `configs.rs`.
 
 use emqx5::Overlay;
+use management::Admin;
 use serde_json::{Map, Value, json};
 
 use super::configs::apply_json;
 use super::rules::documents::merge;
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "configs/global_zone" Viewer show(Section::GlobalZone), "Returns `mqtt` and the other settings that all zones inherit.";

@@ -10,6 +10,9 @@ use axum::http::header::{USER_AGENT, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
+use management::Admin;
+use management::audit::change::Details;
+use management::tenants::request_rate;
 use security::StoredChange;
 
 use super::built_in_users;
@@ -19,11 +22,9 @@ use super::reply::Reply;
 use super::request::Request;
 use super::route::Access;
 use super::routes::{Found, find_route};
-use crate::access::closing_acl::OpenAcl;
-use crate::access::majority;
 use crate::api::audit::{self, Author, ChangeMade};
+use crate::api::closing_acl::OpenAcl;
 use crate::api::security::warning_if_unused;
-use crate::audit::change::Details;
 use crate::http::authentication::{
     Authenticator, Principal, client_address, client_address_text, with_security_headers,
 };
@@ -33,9 +34,8 @@ use crate::http::pages::is_page;
 use crate::http::paths::OPEN;
 use crate::http::stray_tenant::RequestParts;
 use crate::http::tenancy::{self, Denial, TENANT_BODY_BYTES_MAX};
-use crate::http::tenant_rate;
+use crate::rest::majority;
 use crate::rest::request::AccountName;
-use crate::state::Admin;
 
 const PREFIX: &str = "/api/v5/";
 
@@ -121,7 +121,7 @@ async fn admit(authenticator: Arc<Authenticator>, peer: Peer, found: Found, http
         }
         audit::write_audit_entry(&admin, author, &method, &path, response).await
     });
-    answer.await.unwrap_or_else(|| too_many_requests(tenant_rate::TOO_MANY, 1).into_response())
+    answer.await.unwrap_or_else(|| too_many_requests(request_rate::TOO_MANY, 1).into_response())
 }
 
 fn check_access(access: Access, caller: &Principal) -> Result<()> {
@@ -175,7 +175,7 @@ async fn respond(
     }
     let has_details = route.access != Access::Open && !route.path.starts_with("publish");
     let details = has_details.then(|| Details::from_request_body(serde_json::from_slice(&body).ok()?)).flatten();
-    let hides_constants = caller.role < Role::Administrator && crate::concealing::is_needed_for(route.path);
+    let hides_constants = caller.role < Role::Administrator && management::concealing::is_needed_for(route.path);
     let request = Request { path, query, headers: parts.headers, body, caller, namespace, port };
     // The warning names listeners and settings of the platform.
     let stored = stored_change(admin, &parts.method, route.path, &request).filter(|_| request.caller.tenant.is_none());

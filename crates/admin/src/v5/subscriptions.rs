@@ -1,6 +1,7 @@
 //! Subscriptions, and the topics that they route.
 
 use axum::http::StatusCode;
+use management::Admin;
 use mqtt::topic::ParsedFilter;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -10,7 +11,6 @@ use crate::api::clients;
 use crate::api::subscriptions::filter::SubscriptionFilter;
 use crate::api::subscriptions::{self, Subscription, WantedOptions};
 use crate::rest::{Page, Scope};
-use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "subscriptions" [Tenants] Viewer list, "Lists the subscriptions. Filters: node, clientid, topic, qos, share_group, match_topic.";

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::Method;
+use management::Admin;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -12,7 +13,6 @@ use crate::api::topics::endpoints;
 use crate::http::roles::{needed_role, reaches_accounts};
 use crate::rest::endpoint::Audience;
 use crate::rest::{self, Answer};
-use crate::state::Admin;
 
 impl Request {
     /// Calls an endpoint with the method GET, and returns the field `data` of its answer.
@@ -48,6 +48,7 @@ impl Request {
         }
         let mut request = rest::Request::internal(&admin.node, &self.caller.name, self.caller.kind, &body);
         (request.namespace, request.is_tenant_account) = (self.namespace.clone(), self.caller.tenant.is_some());
+        request.set_consent(self.consent());
         for (name, value) in parameters {
             if path.contains(&format!("{{{name}}}")) {
                 request.set_path_part(name, value);

@@ -20,6 +20,10 @@ impl Acl {
         self.runs.is_empty()
     }
 
+    pub fn len(&self) -> usize {
+        if self.times.is_empty() { self.runs.iter().map(Vec::len).sum() } else { self.times.len() }
+    }
+
     pub fn newest_first(&self) -> impl Iterator<Item = &AclEntry> {
         self.runs.iter().flatten().rev()
     }

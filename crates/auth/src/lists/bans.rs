@@ -9,7 +9,7 @@ use model::access::rules::ClientMatcher;
 use mqtt::tenant;
 use serde::{Deserialize, Serialize};
 
-use super::{ByName, Kind, Lists, is_valid_name, record_key};
+use super::{ByName, Kind, Lists, TenantCounts, is_valid_name, record_key};
 
 pub(super) const BAN: &str = "ban";
 
@@ -151,6 +151,7 @@ pub(super) struct Bans {
     by_name: ByName<Ban>,
     /// An index for each tenant that needs one. That of the platform has the empty name.
     indexes: BTreeMap<Box<str>, BanIndex>,
+    counts: TenantCounts,
 }
 
 /// The bans of one tenant or of the platform that a client's own names do not find.
@@ -187,6 +188,7 @@ impl Bans {
             }
         }
         let is_stored = ban.is_some();
+        self.counts.change(name, self.by_name.get(kind, name).is_some().into(), is_stored.into());
         self.by_name.set(kind, name, ban);
         is_stored
     }
@@ -234,6 +236,16 @@ impl Lists {
     /// True for the record key of a ban.
     pub fn is_ban_key(key: &[u8]) -> bool {
         key.split(|byte| *byte == 0).next() == Some(BAN.as_bytes())
+    }
+
+    /// Returns the number of the bans of a tenant. A ban that has ended counts until it is removed.
+    pub fn ban_count_of(&self, tenant: &str) -> usize {
+        self.bans.counts.of(tenant)
+    }
+
+    /// The same for the bans with a regular expression. `None` stands for the platform.
+    pub fn ban_pattern_count_of(&self, tenant: Option<&str>) -> usize {
+        self.bans.indexes.get(tenant.unwrap_or_default()).map_or(0, |index| index.patterns.len())
     }
 
     /// Returns a ban of the client's stored id, user name or address at `now` (seconds since 1970).

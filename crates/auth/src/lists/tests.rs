@@ -293,3 +293,29 @@ fn the_acl_entries_of_a_tenant_apply_only_to_its_clients() {
         }
     }
 }
+
+#[test]
+fn the_counts_of_a_tenant_follow_its_bans_and_acl_rules() {
+    let (mut lists, name) = (Lists::default(), "$tenants/acme/a");
+    let rule =
+        |n: usize| AclRule { topic: n.to_string(), action: Action::Pub, allow: true, only: Restriction::default() };
+    let counts = |it: &Lists| (it.acl_count_of("acme"), it.ban_count_of("acme"), it.ban_pattern_count_of(Some("acme")));
+    let apply = |lists: &mut Lists, writes: Vec<(Vec<u8>, Option<Vec<u8>>)>| {
+        writes.into_iter().for_each(|(key, value)| _ = lists.apply(&key, value.as_deref()));
+    };
+    let bans = [Kind::ClientId, Kind::ClientIdRe].map(|kind| Ban::key(kind, name));
+    for _ in 0..2 {
+        apply(&mut lists, bans.iter().map(|key| (key.clone(), serde_json::to_vec(&Ban::default()).ok())).collect());
+        for AclRule { topic, action, allow, only } in (0..100).map(rule) {
+            let entry = AclEntry { topic, action, allow, only, created_at: 1, by_platform: false };
+            lists.apply(&entry.key(Kind::Username, name), serde_json::to_vec(&entry).ok().as_deref());
+        }
+        assert_eq!(counts(&lists), (100, 2, 1));
+    }
+    let replacement = lists.replacement_of_acl(Kind::Username, name, vec![rule(1), rule(2)], 5);
+    apply(&mut lists, replacement);
+    assert_eq!((counts(&lists), lists.acl_count_of("bolt"), lists.ban_pattern_count_of(None)), ((2, 2, 1), 0, 0));
+    let removal = lists.removal_of_acl(Kind::Username, name);
+    apply(&mut lists, removal.into_iter().chain(bans.map(|key| (key, None))).collect());
+    assert_eq!(counts(&lists), (0, 0, 0));
+}

@@ -77,10 +77,8 @@ pub struct UserRow {
     pub line: usize,
     pub name: String,
     pub secret: RowSecret,
-    pub is_superuser: bool,
-    /// False if the cell `is_superuser` is missing or empty.
-    pub has_superuser_cell: bool,
-    /// `None` if the cell is missing or empty, like `is_platform`.
+    /// `None` if the cell is missing or empty, like the next two.
+    pub is_superuser: Option<bool>,
     pub tenant: Option<String>,
     pub is_platform: Option<bool>,
 }
@@ -107,7 +105,7 @@ pub fn read(bytes: &[u8], format: Format) -> Result<UserFile, FileError> {
         for Row { line, cells: [.., word], is_literal: [.., is_literal] } in &mut table.rows {
             if !*is_literal || word != "true" {
                 first = first.or(is_one_of(word, TRUE).then_some(*line));
-                word.clear();
+                "false".clone_into(word);
             }
         }
         table
@@ -187,17 +185,9 @@ fn read_row(line: usize, cells: [String; 7], format: Format) -> Result<UserRow, 
             "tenant is not the name of a tenant, which has only lower-case letters, digits, -, _ and .".to_owned()
         );
     }
-    let is_platform = (!is_platform.trim().is_empty()).then(|| is_one_of(&is_platform, TRUE));
-    let has_superuser_cell = !is_superuser.trim().is_empty();
-    Ok(UserRow {
-        line,
-        name,
-        secret,
-        tenant,
-        is_platform,
-        has_superuser_cell,
-        is_superuser: is_one_of(&is_superuser, TRUE),
-    })
+    let [is_platform, is_superuser] =
+        [is_platform, is_superuser].map(|cell| (!cell.trim().is_empty()).then(|| is_one_of(&cell, TRUE)));
+    Ok(UserRow { line, name, secret, tenant, is_platform, is_superuser })
 }
 
 fn is_one_of(cell: &str, words: [&str; 9]) -> bool {
@@ -248,9 +238,11 @@ mod tests {
     fn a_row_has_a_password_or_a_hash() {
         let text = format!("user_id,password,password_hash,salt,is_superuser\na,x,,,TRUE\nb,,{SHA256},256,FALSCH\n");
         let rows = users(&text, SecretColumn::Any, "sha256,salt").expect("a table");
-        assert!(matches!(&rows[0], UserRow { secret: RowSecret::Password(it), is_superuser: true, .. } if it == "x"));
+        assert!(
+            matches!(&rows[0], UserRow { secret: RowSecret::Password(it), is_superuser: Some(true), .. } if it == "x")
+        );
         assert!(matches!(&rows[1].secret, RowSecret::Hash(hash) if passwords::verify(hash, b"sha")));
-        assert!(!rows[1].is_superuser && rows[1].line == 3);
+        assert!(rows[1].is_superuser == Some(false) && rows[1].line == 3);
     }
 
     #[test]

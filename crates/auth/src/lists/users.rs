@@ -1,6 +1,7 @@
 //! The built-in users. A source of authentication knows one *group* of them; the default group has the empty name.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use config::BuiltInSource;
@@ -78,6 +79,8 @@ pub struct StoredUser {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Traits {
     tenant: Option<String>,
+    group: Box<str>,
+    kind: Kind,
     is_superuser: bool,
     has_slow_hash: bool,
 }
@@ -115,7 +118,7 @@ type UsersByKey = BTreeMap<Arc<[u8]>, StoredUser>;
 impl Users {
     /// An invalid record removes its user.
     pub fn set(&mut self, group: &str, kind: Kind, key: &Arc<[u8]>, record: Option<&Arc<[u8]>>) {
-        let user = record.and_then(|record| self.read_record(record));
+        let user = record.and_then(|record| self.read_record(group, kind, record));
         let of_group = self.stores.entry(group.into()).or_default();
         let of_kind = of_group.entry(kind).or_default();
         let old = match user {
@@ -132,9 +135,10 @@ impl Users {
         }
     }
 
-    fn read_record(&mut self, record: &Arc<[u8]>) -> Option<StoredUser> {
+    fn read_record(&mut self, group: &str, kind: Kind, record: &Arc<[u8]>) -> Option<StoredUser> {
         let User { hash, tenant, is_superuser, .. } = decode_json_value(Some(record))?;
-        let traits = Traits { tenant, is_superuser, has_slow_hash: !passwords::is_fast(&hash) };
+        let traits =
+            Traits { tenant, group: group.into(), kind, is_superuser, has_slow_hash: !passwords::is_fast(&hash) };
         let traits = self.traits.get(&traits).cloned().unwrap_or_else(|| Arc::new(traits));
         self.traits.insert(traits.clone());
         Some(StoredUser { record: record.clone(), traits })
@@ -174,6 +178,19 @@ impl Lists {
         users.into_iter().flatten().map(|(key, user)| (name_in_key(key), user))
     }
 
+    /// Like [`Lists::users_in`], for the names behind `after`.
+    pub fn users_after(
+        &self,
+        group: &str,
+        kind: Kind,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = (&str, &StoredUser)> + use<'_> {
+        let start = after.map_or(Bound::Unbounded, |name| Bound::Excluded(Arc::from(User::key_in(group, kind, name))));
+        let users = self.users.stores.get(group).and_then(|of_group| of_group.get(&kind));
+        let rest = users.map(|users| users.range::<Arc<[u8]>, _>((start, Bound::Unbounded)));
+        rest.into_iter().flatten().map(|(key, user)| (name_in_key(key), user))
+    }
+
     /// Returns the users of the default group, sorted by kind and name.
     pub fn users(&self) -> impl Iterator<Item = (Kind, &str, User)> {
         self.decoded_users("")
@@ -182,6 +199,20 @@ impl Lists {
     fn decoded_users<'a>(&'a self, group: &'a str) -> impl Iterator<Item = (Kind, &'a str, User)> {
         let of_kind = move |kind| self.users_in(group, kind).map(move |(name, user)| (kind, name, user.decode()));
         [Kind::ClientId, Kind::Username].into_iter().flat_map(of_kind)
+    }
+
+    /// Returns numbers of users of a tenant, each with their group and kind. It reads no user.
+    pub fn user_counts_of<'a>(&'a self, tenant: &'a str) -> impl Iterator<Item = (&'a str, Kind, usize)> {
+        let first = Traits {
+            tenant: Some(tenant.into()),
+            group: "".into(),
+            kind: Kind::ClientId,
+            is_superuser: false,
+            has_slow_hash: false,
+        };
+        let own = self.users.traits.range(Arc::new(first)..).take_while(move |it| it.tenant.as_deref() == Some(tenant));
+        // The other reference is that of the set.
+        own.map(|it| (&*it.group, it.kind, Arc::strong_count(it) - 1))
     }
 
     /// Returns the sorted names of the groups that have users.
@@ -210,9 +241,12 @@ mod tests {
         assert_eq!((Arc::strong_count(&record), Arc::strong_count(&keys[0]), lists.users.traits.len()), (4, 2, 1));
         let listed = Vec::from_iter(lists.users_in("group", Kind::Username).map(|(name, it)| (name, it.tenant())));
         assert_eq!(listed, ["a", "a b", "ab"].map(|name| (name, Some("acme"))));
+        assert!(lists.users_after("group", Kind::Username, Some("a")).map(|(name, _)| name).eq(["a b", "ab"]));
         assert!(lists.user_in("group", Kind::Username, "ab") == Some(user));
         lists.apply(&keys[0], Some(b"no user"));
         assert_eq!((lists.count(), lists.users.traits.len()), (2, 1));
+        assert_eq!(Vec::from_iter(lists.user_counts_of("acme")), [("group", Kind::Username, 2)]);
+        assert_eq!((lists.user_counts_of("acm").count(), lists.user_counts_of("acme2").count()), (0, 0));
         keys.iter().for_each(|key| _ = lists.apply(key, None));
         assert_eq!((Arc::strong_count(&record), lists.users.traits.len(), lists.user_groups().count()), (1, 0, 0));
     }

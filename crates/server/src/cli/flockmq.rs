@@ -106,7 +106,7 @@ fn summary(settings: &Settings) -> String {
             if address.ip().is_unspecified() { format!("localhost:{}", address.port()) } else { address.to_string() };
         lines.push((title.to_owned(), format!("{scheme}://{host}")));
     }
-    if let Some(password) = admin::read_first_password(&settings.node.data_dir) {
+    if let Some(password) = management::access::first_password::read_first_password(&settings.node.data_dir) {
         lines.push(("Dashboard user".to_owned(), settings.management.first_user.name.clone()));
         lines.push(("Dashboard password".to_owned(), password));
     }

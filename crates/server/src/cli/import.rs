@@ -148,7 +148,7 @@ fn plan_import(install: &Installation, arguments: &Arguments) -> Result<ImportPl
     let etc = arguments.old.as_ref().map_or_else(|| root.join("etc"), |(etc, _)| etc.clone());
     let old = OldDirs { etc: &etc, data: data_dir };
     data.rule_rows.resources.iter_mut().for_each(|resource| old.rewrite_file_fields(resource));
-    admin::RuleImport::new(&settings, &std::env::temp_dir()).convert(&mut data);
+    management::rule_engine::import::RuleImport::new(&settings, &std::env::temp_dir()).convert(&mut data);
     report.drop_unused_data_and_count(&settings, &mut data);
     data.is_of_old_installation = true;
     Ok(ImportPlan { files, data, report })

@@ -148,8 +148,8 @@ pub fn import_with_sessions(
             node::acl_file::record(text).map_err(|faults| format!("The ACL file: {}", faults.join("; ")))?;
         put_if_newer(&mut access, &key, 0, &value.unwrap_or_default());
     }
-    if let Some((key, value)) =
-        admin::lenient_identity_check(settings).filter(|_| is_new && data.is_of_old_installation)
+    if let Some((key, value)) = management::settings::history::lenient_identity_check(settings)
+        .filter(|_| is_new && data.is_of_old_installation)
     {
         put_if_newer(&mut access, &key, 0, &value);
     }

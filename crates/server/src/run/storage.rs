@@ -74,7 +74,7 @@ impl Storage {
         // The releases 0.4 to 0.6 have marked a new installation by the record `!new`.
         if node::control::is_of_earlier_release(data_dir)
             && registrations.shared_registrations().read().find("!new").is_none()
-            && let Some((key, value)) = admin::lenient_identity_check(settings)
+            && let Some((key, value)) = management::settings::history::lenient_identity_check(settings)
             && cluster::Records::stamp(&access, &key).is_none()
         {
             stamps.push(access.write_low_priority(&key, Some(&value)));

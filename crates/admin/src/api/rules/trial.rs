@@ -4,15 +4,15 @@ use std::marker::PhantomData;
 
 use integration::definition::Rule;
 use integration::engine::ActionPreview;
+use management::Admin;
+use management::refusal::run_blocking;
+use management::rule_engine::secrets;
 use rules::SyntaxError;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Value, json};
 
-use crate::rest::refusal::run_blocking;
 use crate::rest::schema::{AnswerSchema, envelope_schema};
 use crate::rest::{Answer, Code, Refusal, Request, Result};
-use crate::rule_engine::secrets;
-use crate::state::Admin;
 
 /// Tests a rule on the event in `ctx`. Event and result stay JSON text, because integers may have more than 64 bits.
 pub(super) async fn run(admin: &Admin, rule: Rule, request: Request, warnings: Vec<String>) -> Result<Answer> {

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use integration::definition::{Action, OnActionFailed, Resource, Rule};
 use integration::engine::{ActionMetrics, PLUGIN, RuleMetrics, RuleStatus};
 use integration::form::Params;
+use management::Admin;
+use management::rule_engine::secrets;
 use rules::Statement;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::rest::answer::OfNode;
-use crate::rule_engine::secrets;
-use crate::state::Admin;
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct RuleView {

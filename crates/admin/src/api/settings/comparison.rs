@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use config::secrets::redacted_value;
 use config::{ClusterValues, Settings};
+use management::Admin;
+use management::settings::history::History;
+use management::settings::rollout::Members;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::rollout::Members;
 use super::{ListCompared, SettingJson, SourcedValue, setting_json};
 use crate::rest::{Answer, Request, Result, Scope, query, silent};
-use crate::settings::history::History;
-use crate::state::Admin;
 
 /// The settings of all running nodes.
 #[derive(Serialize, Deserialize, JsonSchema)]

@@ -5,6 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use hyper::Method;
+use management::manifest::owners::check_set_name;
+use management::manifest::plan::{ChangeKind, EntryChange, Report};
+use management::manifest::progress::Progress;
+use management::manifest::run;
 use serde_json::{Value, json};
 
 use super::files::{self, Fault, Files, Secrets};
@@ -13,10 +17,6 @@ use crate::ctl::command::{Command, CommandCall, command_table};
 use crate::ctl::failure::{Failure, FailureMessage, Outcome};
 use crate::ctl::options::{self, Parameter, invalid_options};
 use crate::ctl::term::escape_control_characters;
-use crate::manifest::owners::check_set_name;
-use crate::manifest::plan::{ChangeKind, EntryChange, Report};
-use crate::manifest::progress::Progress;
-use crate::manifest::run;
 
 /// A million passwords need hours of slow hashes.
 const RUN_LIMIT: Duration = Duration::from_secs(24 * 3_600);

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 pub use typing::{Secrets, published_schema, with_plain_names};
 pub use writing::to_yaml;
 
-use crate::manifest::plan::Problem;
+use management::manifest::plan::Problem;
 use typing::Reader;
 use yaml::{Budget, Content, Node};
 

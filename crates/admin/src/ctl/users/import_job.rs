@@ -4,12 +4,12 @@ use std::time::Duration;
 use std::{fs, io, process, thread};
 
 use hyper::Method;
+use management::access::import_jobs::ImportProgress;
+use management::access::user_import::ImportedUsers;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
-use crate::access::import_jobs::ImportProgress;
-use crate::access::user_import::ImportedUsers;
 use crate::api::user_import::CancelledImports;
 use crate::ctl::api_client::ApiClient;
 use crate::ctl::command::CommandCall;

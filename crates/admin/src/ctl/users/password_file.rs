@@ -6,9 +6,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use auth::user_file::ESCAPED_COLUMN;
+use management::access::user_import::PlannedUser;
 use serde::Serialize;
-
-use crate::access::user_import::PlannedUser;
 
 /// A user with its new password.
 #[derive(Serialize)]

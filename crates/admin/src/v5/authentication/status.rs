@@ -2,10 +2,10 @@
 
 use auth::{SourceAnswers, SourceState, SourceStatus};
 use config::{NamedSource, SourcePurpose, SourceType};
+use management::Admin;
 use serde_json::{Value, json};
 
 use crate::api::back_ends::status_on_all_nodes;
-use crate::state::Admin;
 use crate::v5::{Reply, Result};
 
 pub(in crate::v5) async fn reply(admin: &Admin, source: &NamedSource) -> Result<Reply> {

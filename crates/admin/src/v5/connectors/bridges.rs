@@ -3,14 +3,14 @@
 use emqx5::rules::Unsupported;
 use emqx5::rules::documents::Name;
 use integration::definition::Resource;
+use management::Admin;
+use management::rule_engine::draft::Draft;
+use management::rule_engine::rollout::commit;
+use management::rule_engine::store::Tables;
 use serde_json::{Value, json};
 
 use super::views::{Overview, document_of, find, name_in_body, name_in_path};
 use super::{enabled_in_path, remove_channel, set_enabled};
-use crate::api::rules::commit;
-use crate::rule_engine::draft::Draft;
-use crate::rule_engine::store::Tables;
-use crate::state::Admin;
 use crate::v5::rules::documents::{Item, Section, merge, without};
 use crate::v5::rules::metrics::Counted;
 use crate::v5::rules::storing::add_document;

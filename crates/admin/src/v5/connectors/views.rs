@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use emqx5::rules::documents::Name;
 use integration::engine::ResourceStatus;
+use management::Admin;
+use management::rule_engine::store::Tables;
 use serde_json::{Value, json};
 
 use crate::api::resources::statuses_by_node;
-use crate::rule_engine::store::Tables;
-use crate::state::Admin;
 use crate::v5::rules::documents::{Item, Section, without};
 use crate::v5::{Error, Request, Result};
 

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use axum::http::Method;
+use management::Admin;
+use management::access::accounts::now_secs;
 use observe::metrics::{Kind, Labels, Metric, Values, prometheus_text};
 use serde_json::{Value, json};
 
 use super::{Mode, add_to_group};
-use crate::access::accounts::now_secs;
 use crate::ctl::api_client::percent_encode;
 use crate::rest::Page;
-use crate::state::Admin;
 use crate::v5::routes::find_route;
 use crate::v5::{Reply, Request, Result};
 

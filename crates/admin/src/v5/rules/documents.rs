@@ -2,10 +2,9 @@
 
 use emqx5::rules::documents::{self, Name, is_source};
 use integration::definition::{Resource, Rule, SharedAction};
+use management::rule_engine::secrets;
+use management::rule_engine::store::Tables;
 use serde_json::{Map, Value};
-
-use crate::rule_engine::secrets;
-use crate::rule_engine::store::Tables;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::v5) enum Section {

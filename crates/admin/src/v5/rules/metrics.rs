@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use integration::engine::{ActionMetrics, RuleStatus};
 use integration::source::SourceMetrics;
+use management::Admin;
+use management::rule_engine::store::Tables;
 use serde_json::{Value, json};
 
 use super::documents::Item;
 use crate::api::{resources, rules};
-use crate::rule_engine::store::Tables;
-use crate::state::Admin;
 use crate::v5::Result;
 
 pub(super) async fn of_rule(admin: &Admin, id: &str) -> Result<Value> {

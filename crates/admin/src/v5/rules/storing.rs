@@ -9,14 +9,14 @@ use integration::definition::{Action, Resource, Rule, SharedAction};
 use integration::engine::{check_resource, check_rule, check_shared_action};
 use integration::environment::Environment;
 use integration::warnings::refuse_rule_mistakes;
+use management::Admin;
+use management::rule_engine::draft::Draft;
+use management::rule_engine::import::inherit_action_ids;
+use management::rule_engine::secrets;
 use platform::Clock;
 use serde_json::Value;
 
 use super::documents::Section;
-use crate::rule_engine::draft::Draft;
-use crate::rule_engine::import::inherit_action_ids;
-use crate::rule_engine::secrets;
-use crate::state::Admin;
 use crate::v5::{Error, Result};
 
 /// For each submitted action of a rule, the stored action that it repeats.

@@ -10,7 +10,8 @@ fn read_files(files: &[(&str, &[u8])]) -> Result<Value, String> {
     }
     let lines = |faults: Vec<Fault>| Vec::from_iter(faults.iter().map(Fault::to_string)).join("\n");
     let files = Files::read(directory.path(), Secrets::Read).and_then(|files| {
-        let problems = crate::manifest::run::check(serde_json::from_value(files.manifest.clone()).unwrap()).problems;
+        let problems =
+            management::manifest::run::check(serde_json::from_value(files.manifest.clone()).unwrap()).problems;
         if problems.is_empty() { Ok(files) } else { Err(files.locate(problems)) }
     });
     files.map(|it| it.manifest).map_err(|faults| lines(faults).replace(&format!("{}/", directory.path().display()), ""))

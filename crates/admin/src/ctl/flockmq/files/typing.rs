@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use config::secrets::HIDDEN;
+use management::manifest::entries::Manifest;
 use serde_json::{Map, Value, json};
 
 use super::yaml::{Content, LineFault, Node};
 use crate::ctl::proto_files;
-use crate::manifest::entries::Manifest;
 
 /// The endings of a field that names the place of a secret.
 const SOURCES: [&str; 2] = ["_env", "_file"];

@@ -1,0 +1,179 @@
+//! The endpoints of streams and declared queues (ADR 0155).
+
+pub(crate) mod messages;
+
+use broker::streams::declaration::{Declaration, Kind};
+use broker::streams::log::Status;
+use management::Admin;
+use management::streams::changes;
+use management::streams::entries::{Entry, QueueEntry, StreamEntry};
+use management::streams::log::{NodeLog, Overview, declarations, record_of};
+use mqtt::tenant;
+use platform::Clock;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+use tokio::sync::Mutex;
+
+use self::messages::{HistoryPage, LetterCount, LetterPage, dead_letters, history, remove_letters};
+use crate::rest::answer::Done;
+use crate::rest::request::parse_item;
+use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
+
+/// Locked between the check of a change and its write.
+static TURN: Mutex<()> = Mutex::const_new(());
+
+pub(super) const STREAMS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/streams" [Tenants] list(Kind::Stream), "Lists the streams with their sizes." -> Vec<StreamState>;
+    POST "/api/v4/streams" [Tenants] create(Kind::Stream), "Creates a stream. Fields: name, filter, max_age, max_bytes, overflow." (StreamEntry) -> StreamState;
+    GET "/api/v4/streams/{name}" [Tenants] show(Kind::Stream), "Returns a stream." -> StreamState;
+    PUT "/api/v4/streams/{name}" [Tenants] update(Kind::Stream), "Changes the given limits of a stream. Lower ones delete its oldest messages." (StreamEntry) -> StreamState;
+    DELETE "/api/v4/streams/{name}" [Tenants] delete(Kind::Stream), "Deletes a stream with its messages." -> Done;
+    GET "/api/v4/streams/{name}/messages" [Tenants] history, "Reads the messages of a filter. `from` and `until` are microseconds since 1970, or ages such as `-2h`." -> HistoryPage where ["filter", "from", "until", "limit", "payload", "truncate"];
+};
+
+pub(super) const QUEUES: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/queues" [Tenants] list(Kind::Queue), "Lists the declared queues with their jobs and workers." -> Vec<QueueState>;
+    POST "/api/v4/queues" [Tenants] create(Kind::Queue), "Declares a queue. Fields: name, filter, ack_timeout, max_deliveries, max_jobs, max_bytes, allow_clean." (QueueEntry) -> QueueState;
+    GET "/api/v4/queues/{name}" [Tenants] show(Kind::Queue), "Returns a declared queue." -> QueueState;
+    PUT "/api/v4/queues/{name}" [Tenants] update(Kind::Queue), "Changes the given limits of a declared queue." (QueueEntry) -> QueueState;
+    DELETE "/api/v4/queues/{name}" [Tenants] delete(Kind::Queue), "Deletes a declared queue with its waiting jobs and dead letters." -> Done;
+    GET "/api/v4/queues/{name}/dead_letters" [Tenants] dead_letters, "Lists the dead letters, the oldest first. `after` is the id of the last one of the previous page." -> LetterPage where ["after", "limit", "payload", "truncate"];
+    POST "/api/v4/queues/{name}/dead_letters/resend" [Tenants] remove_letters(true), "Makes all dead letters jobs again, or that of `id`." -> LetterCount where ["id"];
+    DELETE "/api/v4/queues/{name}/dead_letters" [Tenants] remove_letters(false), "Deletes all dead letters, or that of `id`." -> LetterCount where ["id"];
+};
+
+/// The numbers are null while the Raft log does not answer.
+#[derive(Serialize, JsonSchema)]
+#[schemars(extend("additionalProperties" = true))]
+struct StreamState {
+    #[serde(flatten)]
+    entry: StreamEntry,
+    /// Milliseconds since 1970.
+    created_at: u64,
+    messages: Option<u64>,
+    /// On each replica.
+    bytes: Option<u64>,
+    /// The stream has all messages from this time on, in milliseconds since 1970.
+    complete_since: Option<u64>,
+    /// True if it refuses publishers.
+    is_full: bool,
+}
+
+/// The numbers are null while the Raft log does not answer.
+#[derive(Serialize, JsonSchema)]
+#[schemars(extend("additionalProperties" = true))]
+struct QueueState {
+    #[serde(flatten)]
+    entry: QueueEntry,
+    /// Milliseconds since 1970.
+    created_at: u64,
+    /// The filter that workers subscribe to.
+    subscription: String,
+    waiting: Option<u64>,
+    waiting_bytes: Option<u64>,
+    oldest_age_ms: Option<u64>,
+    /// The jobs that workers have not acknowledged yet.
+    working: Option<u64>,
+    workers: Option<u64>,
+    dead_letters: Option<u64>,
+    /// True if it refuses publishers.
+    is_full: bool,
+}
+
+fn state_of(declaration: &Declaration, overview: &Overview) -> Value {
+    let parts = overview.parts(declaration);
+    let sum = |value: fn(&Status) -> u64| parts.clone().map(|all| all.map(value).sum());
+    let (created_at, is_full) = (declaration.created_at, sum(|it| it.is_full.into()) > Some(0));
+    match Entry::from_declaration(declaration) {
+        Entry::Stream(entry) => json!(StreamState {
+            entry,
+            created_at,
+            messages: sum(|it| it.extent.messages + it.head.count),
+            bytes: sum(|it| it.extent.items.bytes + it.head.bytes),
+            complete_since: sum(|it| it.extent.trimmed_until / 1_000),
+            is_full,
+        }),
+        Entry::Queue(entry) => json!(QueueState {
+            subscription: format!("$share/{}/{}", entry.name, entry.filter),
+            entry,
+            created_at,
+            waiting: sum(|it| it.waiting.count),
+            waiting_bytes: sum(|it| it.waiting.bytes),
+            oldest_age_ms: (parts.clone().into_iter().flatten().filter_map(|it| it.waiting_since).min())
+                .map(|since| Clock::epoch().0.saturating_sub(since)),
+            working: sum(|it| it.working),
+            workers: sum(|it| it.workers.into()),
+            dead_letters: sum(|it| it.head.count),
+            is_full,
+        }),
+    }
+}
+
+async fn overview(admin: &Admin) -> Overview {
+    Overview::take(&NodeLog(admin.node.clone())).await
+}
+
+fn find(admin: &Admin, kind: Kind, request: &Request) -> Result<Declaration> {
+    let name = request.path_part("name");
+    let found = record_of(&admin.node, kind, &request.namespace.qualify(&name)).declaration;
+    found.ok_or_else(|| Refusal::not_found(format!("there is no {} {name}", kind.word())))
+}
+
+async fn list(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
+    let mut all = declarations(&admin.node);
+    all.retain(|it| it.kind() == kind && request.namespace.includes(tenant::of(&it.name)));
+    if all.is_empty() {
+        return Answer::data(&[0; 0]);
+    }
+    let overview = overview(admin).await;
+    Answer::data(&Vec::from_iter(all.iter().map(|it| state_of(it, &overview))))
+}
+
+async fn show(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
+    Answer::data(&state_of(&find(admin, kind, &request)?, &overview(admin).await))
+}
+
+fn to_declaration(kind: Kind, fields: Value) -> Result<Declaration> {
+    let entry =
+        if kind == Kind::Queue { Entry::Queue(parse_item(fields)?) } else { Entry::Stream(parse_item(fields)?) };
+    entry.to_declaration().map_err(|(_, why)| Refusal::bad_parameter(why))
+}
+
+async fn create(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
+    let (fields, _turn) = (super::tenants::body_with_owner(admin, &request)?, TURN.lock().await);
+    let new = to_declaration(kind, fields)?;
+    if record_of(&admin.node, kind, &new.name).declaration.is_some() {
+        let why = format!("the {} {} exists already", kind.word(), tenant::device_name(&new.name));
+        return Err(Refusal::new(Code::BadRequest, "already_exists", why));
+    }
+    put(admin, &new, &request).await
+}
+
+async fn update(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
+    let (_turn, old) = (TURN.lock().await, find(admin, kind, &request)?);
+    let mut fields = Entry::from_declaration(&old).fields();
+    request.body::<Map<String, Value>>()?.into_iter().for_each(|(name, value)| fields[name] = value);
+    let new = to_declaration(kind, fields)?;
+    if new.name != old.name {
+        return Err(Refusal::bad_parameter("the name and the tenant cannot change"));
+    }
+    put(admin, &new, &request).await
+}
+
+async fn put(admin: &Admin, new: &Declaration, request: &Request) -> Result<Answer> {
+    let node = &admin.node;
+    changes::check(node, new, &declarations(node)).map_err(|(_, why)| Refusal::bad_parameter(why))?;
+    changes::put(node, new).await?;
+    let warning = changes::disk_warning(node, &declarations(node)).filter(|_| request.namespace.is_platform());
+    let stored = record_of(node, new.kind(), &new.name).declaration;
+    Ok(Answer::data(&state_of(stored.as_ref().unwrap_or(new), &overview(admin).await))?
+        .with_warnings(warning.as_slice()))
+}
+
+async fn delete(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
+    let (_turn, old) = (TURN.lock().await, find(admin, kind, &request)?);
+    changes::delete(&admin.node, &old).await?;
+    tracing::warn!(name = old.name, "A {} is deleted with its messages", kind.word());
+    Answer::ok()
+}

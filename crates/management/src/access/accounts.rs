@@ -1,0 +1,500 @@
+//! Accounts of operators: the applications of the HTTP API and the users of the dashboard.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use auth::passwords::{self, quick_hash};
+use auth::{Account, AccountKind, Role};
+use config::foreign_file::{self, ExpectedFormat};
+use config::{InitialAccount, Management, Secret, text_file};
+use node::{Node, RecordKind};
+use parking_lot::RwLock;
+use security::PUBLIC_PASSWORD;
+use serde_json::json;
+use tokio::sync::watch;
+
+use super::configured_passwords::{Line, LineState, SeenPasswords};
+use super::first_password::{self, FIRST_PASSWORDS};
+use super::records;
+use super::tenant_state::check_tenant;
+use crate::access::dashboard_sessions::{Digest, digest};
+use crate::refusal::{Refusal, Result, run_blocking};
+
+/// Maximum time for which a login waits for `management.bootstrap_apps_file` after the start.
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
+
+const BOOTSTRAP_WITH_TENANT: &str =
+    "a key in management.bootstrap_apps_file cannot belong to a tenant, or have belonged to one: remove its line";
+
+/// Marks the ids of removed API keys of tenants. A customer may still know the secret in a line of the bootstrap file.
+const FORMER_TENANT_KEYS: RecordKind = RecordKind("former_tenant_key1");
+
+/// Marks the ids of removed API keys that the configuration defines. Only another secret in their line brings them back.
+const REMOVED_KEYS: RecordKind = RecordKind("removed_key1");
+
+/// Returns the key of the mark for the API key that has this record key.
+pub fn former_key_mark(account_key: &[u8]) -> Vec<u8> {
+    FORMER_TENANT_KEYS.key(&mark_id(account_key))
+}
+
+fn mark_id(account_key: &[u8]) -> String {
+    derived_id(&String::from_utf8_lossy(account_key))
+}
+
+/// The accounts, which are the same on all nodes of the cluster.
+pub struct Accounts {
+    node: Arc<Node>,
+    first_accounts: RwLock<DefaultAccounts>,
+    /// Becomes true when the applications of `management.bootstrap_apps_file` exist.
+    is_bootstrapped: watch::Sender<bool>,
+    /// The ids of the applications in that file.
+    bootstrap_ids: RwLock<BTreeSet<String>>,
+    /// The first password and the hash of the default user, as they were at the last update of the password's file.
+    in_file: tokio::sync::Mutex<Option<(String, String)>>,
+}
+
+impl Accounts {
+    pub fn new(node: Arc<Node>) -> Accounts {
+        let settings = node.settings();
+        let is_bootstrapped = watch::Sender::new(settings.management.bootstrap_apps_file.is_none());
+        Accounts {
+            first_accounts: RwLock::new(DefaultAccounts::new(&settings.management, "")),
+            is_bootstrapped,
+            bootstrap_ids: RwLock::default(),
+            in_file: Default::default(),
+            node,
+        }
+    }
+
+    /// Replaces the default accounts that the configuration defines.
+    pub fn configure(&self, settings: &Management) {
+        let mut accounts = self.first_accounts.write();
+        *accounts =
+            DefaultAccounts::new(settings, if accounts.is_generated { accounts.user_password.reveal() } else { "" });
+    }
+
+    /// Repeats [`Accounts::update_first_password`] after each change.
+    pub async fn follow_first_password(&self) {
+        let has_news = self.node.watch_records(&[FIRST_PASSWORDS, RecordKind(auth::ACCOUNT)]);
+        loop {
+            self.update_first_password().await;
+            has_news.notified().await;
+        }
+    }
+
+    /// Gives the default user the password of the cluster, unless a setting names one. Returns it, or an empty text.
+    async fn update_first_password(&self) -> String {
+        let mut in_file = self.in_file.lock().await;
+        let is_generated = self.first_accounts.read().is_generated;
+        let password = if is_generated { first_password::of_cluster(&self.node).await } else { String::new() };
+        self.first_accounts.write().set_generated_password(&password);
+        let name = self.first_accounts.read().user.0.clone();
+        let now = (password.clone(), self.find(AccountKind::User, &name).map(|it| it.hash).unwrap_or_default());
+        if in_file.replace(now.clone()).as_ref() != Some(&now) {
+            first_password::update_file(&self.node, now.0, now.1).await;
+        }
+        password
+    }
+
+    /// Applies a changed password of a default account to the stored account of its name, which any edit by the API creates.
+    pub async fn apply_default_passwords(&self) {
+        let generated = self.update_first_password().await;
+        let (mut seen, settings) = (SeenPasswords::load(&self.node).await, self.node.settings());
+        let Management { first_user, first_application, has_first_application, .. } = &settings.management;
+        let mut defaults = vec![(AccountKind::User, "default_user", first_user)];
+        if *has_first_application || first_application.password.reveal().is_empty() {
+            defaults.push((AccountKind::Application, "default_application", first_application));
+        }
+        for (kind, role, InitialAccount { name, password }) in defaults {
+            let (line, mut password) =
+                (Line::new(&self.node, role, name, password.reveal()), password.reveal().to_owned());
+            let stored = || self.node.access_control().lists().account(kind, name).cloned();
+            let has_lost_public = password.is_empty() && seen.was(&line, PUBLIC_PASSWORD);
+            // A shipped file of an earlier release must not bring its password back.
+            let (state, is_chosen) = (seen.see(&line), !["", PUBLIC_PASSWORD].contains(&password.as_str()));
+            let mut replaces = is_chosen && stored().is_some_and(|account| line.replaces(state, &account.hash));
+            if let Some(Account { hash, .. }) = stored().filter(|_| has_lost_public) {
+                replaces =
+                    run_blocking(move || passwords::verify(&hash, PUBLIC_PASSWORD.as_bytes())).await.unwrap_or(false);
+                password = if kind == AccountKind::User && !generated.is_empty() {
+                    generated.clone()
+                } else {
+                    random_secret()
+                };
+            }
+            if replaces
+                && let Ok(hash) = hash_password(&password).await
+                && let Some(account) = stored()
+            {
+                match self.write(kind, name, Some(Account { hash: hash.clone(), ..account })).await {
+                    Ok(()) if is_chosen => line.record(&hash).await,
+                    Ok(()) => {}
+                    Err(why) => tracing::error!(name, why = why.message, "an account may keep its old password"),
+                }
+            }
+            if is_chosen && state == LineState::Changed && self.is_removed(kind, name) {
+                self.node.write_records_low_priority(vec![(REMOVED_KEYS.key(&derived_id(name)), None)]).await;
+            }
+        }
+        seen.save().await;
+    }
+
+    /// True if an operator has removed this API key of the configuration.
+    fn is_removed(&self, kind: AccountKind, id: &str) -> bool {
+        kind == AccountKind::Application && self.node.records(REMOVED_KEYS).get(&derived_id(id)).is_some()
+    }
+
+    /// Returns the default account of a kind with its name, unless it was removed.
+    fn default_account(&self, kind: AccountKind) -> Option<(String, Account)> {
+        let first = self.first_accounts.read().for_kind(kind).cloned();
+        first.filter(|(name, _)| !self.is_removed(kind, name))
+    }
+
+    /// The accounts of a kind, sorted by name.
+    pub fn list(&self, kind: AccountKind) -> Vec<(String, Account)> {
+        let first = self.default_account(kind);
+        let lists = self.node.access_control().lists();
+        let mut all: Vec<_> = lists.accounts(kind).map(|(name, account)| (name.to_owned(), account.clone())).collect();
+        let missing = first.filter(|(first, _)| all.iter().all(|(name, _)| name != first));
+        all.extend(missing);
+        all
+    }
+
+    /// Finds an account by name. The default account from the configuration is used unless a stored account has its name.
+    pub fn find(&self, kind: AccountKind, name: &str) -> Option<Account> {
+        let known = self.node.access_control().lists().account(kind, name).cloned();
+        known.or_else(|| self.default_account(kind).filter(|(first, _)| first == name).map(|(_, account)| account))
+    }
+
+    /// Finds an account that may log in now. Its tenant must be active.
+    pub fn find_admitted(&self, kind: AccountKind, name: &str) -> Option<Account> {
+        let is_active = |tenant: &str| self.node.access_control().lists().is_active_tenant(tenant);
+        self.find(kind, name).filter(|it| it.may_log_in(now_secs()) && it.tenant.as_deref().is_none_or(is_active))
+    }
+
+    /// Writes an account, or removes it.
+    pub async fn write(&self, kind: AccountKind, name: &str, account: Option<Account>) -> Result<()> {
+        if let Some(tenant) = account.as_ref().and_then(|account| account.tenant.as_deref()) {
+            check_tenant(&self.node, tenant).map_err(Refusal::bad_parameter)?;
+            self.check_tenant_account(kind, name)?;
+        }
+        let (key, mut writes) = (Account::key(kind, name), Vec::new());
+        if kind == AccountKind::Application && self.is_or_was_of_tenant(name) {
+            writes.push((former_key_mark(&key), account.is_none().then(|| json!({}))));
+        }
+        let (is_default, is_removal) = (self.is_default(kind, name), account.is_none());
+        let is_configured_key =
+            kind == AccountKind::Application && (is_default || self.bootstrap_ids.read().contains(name));
+        if (is_configured_key && is_removal) || (self.is_removed(kind, name) && !is_removal) {
+            writes.push((REMOVED_KEYS.key(&derived_id(name)), is_removal.then(|| json!({}))));
+        }
+        writes.push((key, account.map(|account| json!(account))));
+        let written = records::write(&self.node, writes).await;
+        if kind == AccountKind::User && is_default {
+            // The default user returns after its removal, but not with a password that it had before.
+            if is_removal {
+                first_password::remove(&self.node, 0).await;
+            }
+            self.update_first_password().await;
+        }
+        written
+    }
+
+    /// True for the name of the account that the configuration defines.
+    pub fn is_default(&self, kind: AccountKind, name: &str) -> bool {
+        self.first_accounts.read().for_kind(kind).is_some_and(|(first, _)| first == name)
+    }
+
+    /// Refuses an account that cannot belong to a tenant.
+    pub fn check_tenant_account(&self, kind: AccountKind, name: &str) -> Result<()> {
+        // The deletion of the tenant would bring it back, as an administrator with the configured password.
+        if self.is_default(kind, name) {
+            return Err(Refusal::bad_parameter("the default account cannot belong to a tenant"));
+        }
+        if kind == AccountKind::Application && self.bootstrap_ids.read().contains(name) {
+            return Err(Refusal::bad_parameter(BOOTSTRAP_WITH_TENANT));
+        }
+        Ok(())
+    }
+
+    /// True if the API key with this id belongs to a tenant, or did so when it was removed.
+    fn is_or_was_of_tenant(&self, id: &str) -> bool {
+        let kind = AccountKind::Application;
+        let is_of_tenant = self.node.access_control().lists().account(kind, id).map(|known| known.tenant.is_some());
+        is_of_tenant
+            .unwrap_or_else(|| self.node.records(FORMER_TENANT_KEYS).get(&mark_id(&Account::key(kind, id))).is_some())
+    }
+
+    /// Replaces a password hash of EMQ X 4.4 with a stronger hash of the same password. An account of the configuration
+    /// keeps its hash.
+    pub async fn upgrade_password_hash(&self, kind: AccountKind, name: &str, hash: &str, password: &str) {
+        let stored =
+            || self.node.access_control().lists().account(kind, name).cloned().filter(|known| known.hash == hash);
+        if stored().is_none() {
+            return;
+        }
+        let password = password.to_owned();
+        let renewed = run_blocking(move || passwords::hash(password.as_bytes())).await;
+        // The password may have changed meanwhile.
+        if let (Ok(Some(hash)), Some(account)) = (renewed, stored())
+            && let Err(why) = self.write(kind, name, Some(Account { hash, ..account })).await
+        {
+            tracing::warn!(name, why = why.message, "an account keeps the password hash of EMQ X 4.4");
+        }
+    }
+
+    /// Stores the hash of a user's new password. The account is read again, as its role or tenant may have changed meanwhile.
+    pub async fn set_user_hash(&self, name: &str, hash: String) -> Result<()> {
+        let account = self.find(AccountKind::User, name).ok_or_else(|| Refusal::not_found("the user was removed"))?;
+        self.write(AccountKind::User, name, Some(Account { hash, ..account })).await
+    }
+
+    /// The default secret for new applications that are created without one.
+    pub fn default_application_secret(&self) -> Option<String> {
+        self.first_accounts.read().application_secret.as_ref().map(|secret| secret.reveal().to_owned())
+    }
+
+    /// A digest that binds the key of a dashboard session to the user's current password. All nodes compute the same digest.
+    pub fn session_digest(&self, key: &str, name: &str) -> Option<Digest> {
+        let lists = self.node.access_control().lists();
+        let DefaultAccounts { user: (first, _), user_password, .. } = &*self.first_accounts.read();
+        match lists.account(AccountKind::User, name) {
+            Some(account) => Some(digest(&[key, name, &account.hash])),
+            // The default user's hash has a different salt on each node, so the password itself is used.
+            None => (first == name).then(|| digest(&[key, name, user_password.reveal()])),
+        }
+    }
+
+    /// Creates the applications of `management.bootstrap_apps_file`. As in 4.4, existing ones get the secrets of the file again. An
+    /// invalid line is only reported.
+    pub async fn create_bootstrap_apps(&self) {
+        self.read_bootstrap_file(Lines::All).await;
+        self.is_bootstrapped.send_replace(true);
+    }
+
+    /// Applies the lines of that file that are new or have another secret.
+    pub async fn update_bootstrap_apps(&self) {
+        self.read_bootstrap_file(Lines::Edited).await;
+    }
+
+    /// Waits until the applications of the file exist. Programs use their keys as soon as the node is healthy.
+    pub async fn wait_for_bootstrap_apps(&self) {
+        let mut is_bootstrapped = self.is_bootstrapped.subscribe();
+        let _ = tokio::time::timeout(BOOTSTRAP_TIMEOUT, is_bootstrapped.wait_for(|is_done| *is_done)).await;
+    }
+
+    async fn read_bootstrap_file(&self, lines: Lines) {
+        let settings = self.node.settings();
+        let Some(file) = &settings.management.bootstrap_apps_file else {
+            self.bootstrap_ids.write().clear();
+            return;
+        };
+        // Reject a password file of Mosquitto: it has the same form, and its hashes would become secrets of administrators.
+        let read = text_file::read(file, None).map_err(|error| error.to_string());
+        let text = match read.and_then(|text| {
+            foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Accounts).map_or(Ok(text), Err)
+        }) {
+            Ok(text) => text,
+            Err(error) => {
+                tracing::error!(file = %file.display(), %error, "management.bootstrap_apps_file cannot be read");
+                return;
+            }
+        };
+        let mut seen = SeenPasswords::load(&self.node).await;
+        *self.bootstrap_ids.write() =
+            text.lines().filter_map(|line| Some(line.trim().split_once(':')?.0.to_owned())).collect();
+        for (line, text) in (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty()) {
+            let parse = if settings.management.api_v5 { parse_api_key } else { parse_application };
+            let created = match parse(text.trim()) {
+                Ok(application) => self.create_configured_application(application, lines, &mut seen).await,
+                Err(why) => Err(Refusal::bad_parameter(why)),
+            };
+            if let Err(why) = created {
+                let (file, why) = (file.display(), why.message);
+                tracing::error!(%file, line, why, "an application of this line is not created");
+            }
+        }
+        seen.save().await;
+    }
+
+    async fn create_configured_application(
+        &self,
+        application: ConfiguredApplication<'_>,
+        lines: Lines,
+        seen: &mut SeenPasswords,
+    ) -> Result<()> {
+        let ConfiguredApplication { id, secret, name, role } = application;
+        let kind = AccountKind::Application;
+        let known = self.node.access_control().lists().account(kind, id).cloned();
+        if self.is_or_was_of_tenant(id) {
+            return Err(Refusal::bad_parameter(BOOTSTRAP_WITH_TENANT));
+        }
+        let line = Line::new(&self.node, "application", id, secret);
+        let is_unchanged = seen.see(&line) == LineState::Unchanged;
+        if self.is_removed(kind, id) && line.was_in_force() {
+            return Ok(());
+        }
+        if is_unchanged && (lines == Lines::Edited || (known.is_some() && line.is_outdated())) {
+            return Ok(());
+        }
+        let (before, secret) = (known.clone(), secret.to_owned());
+        let hash = run_blocking(move || {
+            let is_same = |known: &Account| passwords::verify(&known.hash, secret.as_bytes());
+            before.filter(is_same).map(|known| known.hash).or_else(|| passwords::hash(secret.as_bytes()))
+        });
+        let account = Account {
+            hash: hash.await?.ok_or_else(|| Refusal::bad_parameter("the secret is too long"))?,
+            // Keep the role of an existing application, because an operator may have restricted it since.
+            role: role.or(known.as_ref().map(|known| known.role)).unwrap_or(Role::Administrator),
+            name,
+            description: "Bootstrapped From File".to_owned(),
+            enabled: true,
+            expires_at: None,
+            created_at: known.as_ref().map_or(Some(now_secs()), |known| known.created_at),
+            tenant: None,
+        };
+        line.record(&account.hash).await;
+        if known.as_ref() == Some(&account) {
+            return Ok(());
+        }
+        self.write(kind, id, Some(account)).await
+    }
+}
+
+/// The lines of `management.bootstrap_apps_file` that are applied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lines {
+    All,
+    Edited,
+}
+
+/// A line of `management.bootstrap_apps_file`.
+struct ConfiguredApplication<'a> {
+    id: &'a str,
+    secret: &'a str,
+    name: String,
+    role: Option<Role>,
+}
+
+/// Reads `id:secret`. The secret may have colons.
+fn parse_application(line: &str) -> std::result::Result<ConfiguredApplication<'_>, &'static str> {
+    let is_valid = |(id, secret): &(&str, &str)| validate_account_name(id).is_ok() && !secret.is_empty();
+    let (id, secret) = line.split_once(':').filter(is_valid).ok_or("it is not id:secret")?;
+    Ok(ConfiguredApplication { id, secret, name: "bootstraped".to_owned(), role: None })
+}
+
+/// Reads `key:secret` or `key:secret:role`. Each API key needs a name of its own.
+fn parse_api_key(line: &str) -> std::result::Result<ConfiguredApplication<'_>, &'static str> {
+    let mut fields = line.splitn(3, ':');
+    let (id, secret) = (fields.next().unwrap_or_default(), fields.next().unwrap_or_default());
+    if !auth::is_valid_name(id) || id.is_empty() || id.starts_with('#') || secret.is_empty() {
+        return Err("it is not key:secret or key:secret:role");
+    }
+    let role = fields.next().map(|word| Role::parse(word).ok_or("the role is not viewer, operator or administrator"));
+    let name = format!("from_bootstrap_file_{}", derived_id(id));
+    Ok(ConfiguredApplication { id, secret, name, role: role.transpose()? })
+}
+
+/// The default application and the default dashboard user from the configuration, each with its name.
+struct DefaultAccounts {
+    application: Option<(String, Account)>,
+    user: (String, Account),
+    user_password: Secret,
+    /// True if no setting names the password of the user.
+    is_generated: bool,
+    /// The default secret for new applications that are created without one.
+    application_secret: Option<Secret>,
+}
+
+impl DefaultAccounts {
+    fn new(settings: &Management, generated: &str) -> DefaultAccounts {
+        let account = |InitialAccount { name, password }: &InitialAccount, title: &str, description: &str| {
+            let account = Account {
+                hash: if password.reveal().is_empty() { String::new() } else { quick_hash(password.reveal()) },
+                role: Role::Administrator,
+                name: title.to_owned(),
+                description: description.to_owned(),
+                enabled: true,
+                expires_at: None,
+                created_at: None,
+                tenant: None,
+            };
+            (name.clone(), account)
+        };
+        let mut accounts = DefaultAccounts {
+            application: settings
+                .has_first_application
+                .then(|| account(&settings.first_application, "Default", "Application user")),
+            user: account(&settings.first_user, "", "administrator"),
+            user_password: settings.first_user.password.clone(),
+            is_generated: settings.first_user.password.reveal().is_empty(),
+            application_secret: settings.application_secret.clone(),
+        };
+        accounts.set_generated_password(generated);
+        accounts
+    }
+
+    fn set_generated_password(&mut self, password: &str) {
+        if self.is_generated && !password.is_empty() && self.user_password.reveal() != password {
+            (self.user.1.hash, self.user_password) = (quick_hash(password), Secret::new(password.to_owned()));
+        }
+    }
+
+    fn for_kind(&self, kind: AccountKind) -> Option<&(String, Account)> {
+        match kind {
+            AccountKind::Application => self.application.as_ref(),
+            AccountKind::User => Some(&self.user),
+        }
+    }
+}
+
+/// Returns the name if it is valid for an account.
+pub fn validate_account_name(name: &str) -> Result<&str> {
+    let starts_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
+    let is_legal = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+    match () {
+        () if name.len() > 256 => Err(Refusal::emqx4_message("0 < Length =< 256")),
+        () if starts_well && name.chars().all(is_legal) => Ok(name),
+        () => Err(Refusal::emqx4_message("required: ^[A-Za-z0-9]+[A-Za-z0-9-_]*$")),
+    }
+}
+
+pub async fn hash_password(secret: &str) -> Result<String> {
+    let secret = secret.to_owned();
+    let hash = run_blocking(move || passwords::hash(secret.as_bytes())).await?;
+    hash.ok_or_else(|| Refusal::bad_parameter("the secret is too long"))
+}
+
+pub fn random_secret() -> String {
+    const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
+    let letter = |byte: u8| char::from(LETTERS[usize::from(byte % 32)]);
+    platform::random::bytes::<32>().into_iter().map(letter).collect()
+}
+
+pub fn validate_password(password: &str) -> Result<()> {
+    let has = |kind: fn(&char) -> bool| usize::from(password.chars().any(|c| kind(&c)));
+    let kinds = has(char::is_ascii_alphabetic) + has(char::is_ascii_digit) + has(|c| !c.is_ascii_alphanumeric());
+    if !(8..=64).contains(&password.len()) {
+        return Err(Refusal::emqx4_message("The password length: 8-64"));
+    }
+    if !password.is_ascii() {
+        return Err(Refusal::emqx4_message("only ascii characters are allowed in the password"));
+    }
+    if kinds < 2 {
+        return Err(Refusal::emqx4_message(
+            "The password must contain at least two different kind of characters from groups of letters, numbers, and special characters",
+        ));
+    }
+    Ok(())
+}
+
+pub fn now_secs() -> u64 {
+    platform::Clock::epoch().0 / 1_000
+}
+
+/// Returns 16 hex digits that depend only on a text, so that all nodes give the same key or name to an application.
+pub fn derived_id(text: &str) -> String {
+    use sha2::Digest as _;
+    passwords::hex(&sha2::Sha512::digest(text)[..8])
+}

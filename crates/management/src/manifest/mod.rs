@@ -1,0 +1,15 @@
+//! A manifest declares the settings, users, rules and other entries of a cluster. This module compares one with the cluster, and
+//! makes the changes (ADR 0154).
+//!
+//! `entries.rs` has its format, and each file of `sections/` checks, compares, writes and dumps one kind of entry. The command
+//! reads the files.
+
+mod backlog;
+mod concealed;
+pub mod entries;
+pub mod owners;
+pub mod plan;
+pub mod progress;
+pub mod run;
+mod sections;
+pub mod settling;

@@ -1,0 +1,168 @@
+//! The findings of a comparison between a manifest and the cluster: changes, mistakes and warnings. None of them has a secret.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::owners::{EntryKey, Section};
+use crate::refusal::Mistake;
+
+const PROBLEMS_MAX: usize = 50;
+const WARNINGS_MAX: usize = 50;
+
+/// The result of a run.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ApplyReport")]
+pub struct Report {
+    /// The name of the set.
+    pub name: String,
+    pub dry_run: bool,
+    pub changes: Vec<EntryChange>,
+    /// Number of declared entries that the cluster has as they are.
+    pub unchanged: usize,
+    /// The consequences that need `yes`.
+    pub needs_yes: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct EntryChange {
+    pub action: ChangeKind,
+    pub section: Section,
+    pub name: String,
+    /// The fields that differ; for a setting its old and new value.
+    pub fields: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[schemars(rename = "EntryChangeKind")]
+pub enum ChangeKind {
+    Add,
+    Change,
+    Remove,
+    /// The set owns the entry, and no longer declares it. Only `prune` removes it.
+    Orphan,
+}
+
+/// A mistake in a manifest.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Problem {
+    pub section: Section,
+    /// The position of the entry in its section. A setting has none, and neither has an entry that would be removed.
+    pub index: Option<usize>,
+    /// A field of the entry, or the key of a setting. It may be empty.
+    pub field: String,
+    pub message: String,
+}
+
+/// Collects the findings of all sections.
+#[derive(Default)]
+pub struct Plan {
+    pub report: Report,
+    pub problems: Vec<Problem>,
+    pub declared: BTreeSet<EntryKey>,
+    /// The entries that the set owns before this run.
+    pub owned: BTreeSet<EntryKey>,
+    /// The entries of other sets, each with such a set.
+    pub of_others: BTreeMap<EntryKey, String>,
+    pub prunes: bool,
+    /// The tenants that exist after the run. `None` without a cluster.
+    pub tenants: Option<BTreeSet<String>>,
+    /// The buffers from which the run could delete records.
+    pub endangered_buffers: Vec<super::backlog::Buffer>,
+}
+
+impl Plan {
+    pub fn add_problem(&mut self, section: Section, index: Option<usize>, field: &str, message: String) {
+        let problem = Problem { section, index, field: field.to_owned(), message };
+        self.problems.extend((self.problems.len() < PROBLEMS_MAX).then_some(problem));
+    }
+
+    /// Returns the value of a check, or notes the mistake.
+    pub fn checked<T>(&mut self, section: Section, index: usize, outcome: Result<T, Mistake>) -> Option<T> {
+        outcome.map_err(|(field, message)| self.add_problem(section, Some(index), field, message)).ok()
+    }
+
+    pub fn warn(&mut self, text: String) {
+        let warnings = &mut self.report.warnings;
+        if warnings.len() < WARNINGS_MAX && !warnings.contains(&text) {
+            warnings.push(text);
+        }
+    }
+
+    pub fn declare(&mut self, key: &EntryKey) -> Result<(), Mistake> {
+        self.declared
+            .insert(key.clone())
+            .then_some(())
+            .ok_or_else(|| ("", format!("{} is declared twice", key.title())))
+    }
+
+    /// Refuses the tenant of an entry if it will not exist.
+    pub fn check_tenant(&self, tenant: Option<&str>) -> Result<(), Mistake> {
+        let exists =
+            |name: &str| self.tenants.as_ref().map_or(mqtt::tenant::is_valid_name(name), |all| all.contains(name));
+        let unknown = tenant.filter(|name| !exists(name));
+        unknown.map_or(Ok(()), |name| Err(("tenant", format!("there is no tenant {name}; declare it under tenants"))))
+    }
+
+    /// Notes how a declared entry differs from the cluster. `fields` is `None` for a new one. Returns true if it must be written.
+    pub fn compare(&mut self, key: &EntryKey, fields: Option<Vec<String>>) -> bool {
+        let action = if fields.is_some() { ChangeKind::Change } else { ChangeKind::Add };
+        if fields.as_ref().is_some_and(Vec::is_empty) {
+            self.report.unchanged += 1;
+            return false;
+        }
+        match self.of_others.get(key) {
+            Some(other) if key.0 == Section::Acl && fields.is_some() => self.report.needs_yes.push(format!(
+                "the ACL rules of {} replace those of the set {other}{}",
+                key.title(),
+                advice_for(other)
+            )),
+            Some(other) => self
+                .warn(format!("{} also belongs to the set {other}, whose next run may undo this change", key.title())),
+            None => {}
+        }
+        self.add_change(action, key, fields.unwrap_or_default());
+        true
+    }
+
+    pub fn add_change(&mut self, action: ChangeKind, key: &EntryKey, fields: Vec<String>) {
+        self.report.changes.push(EntryChange { action, section: key.0, name: key.title(), fields });
+    }
+
+    /// Returns the entries of a section that the set owns and no longer declares. They may not exist.
+    pub fn dropped(&self, section: Section) -> impl Iterator<Item = &EntryKey> {
+        self.owned.iter().filter(move |key| key.0 == section && !self.declared.contains(key))
+    }
+
+    /// Notes the dropped entries of a section that exist, and returns those that this run removes. All entries of the section
+    /// must be declared by now.
+    pub fn removals(&mut self, section: Section, exists: impl Fn(&EntryKey) -> bool) -> Vec<EntryKey> {
+        let mut removed = Vec::new();
+        for key in Vec::from_iter(self.dropped(section).filter(|key| exists(key)).cloned()) {
+            match self.of_others.get(&key) {
+                Some(other) if self.prunes => {
+                    let text = format!("{} stays in effect, as it also belongs to the set {other}", key.title());
+                    self.report.needs_yes.push(text + &advice_for(other));
+                }
+                None if self.prunes => {
+                    self.add_change(ChangeKind::Remove, &key, Vec::new());
+                    removed.push(key);
+                }
+                _ => self.add_change(ChangeKind::Orphan, &key, Vec::new()),
+            }
+        }
+        removed
+    }
+}
+
+fn advice_for(set: &str) -> String {
+    format!(" (if that set is no longer used, run `flockmq apply --forget {set}`)")
+}
+
+/// Returns the names whose flag is true.
+pub fn differing<const N: usize>(fields: [(&str, bool); N]) -> Vec<String> {
+    fields.into_iter().filter(|(_, differs)| *differs).map(|(name, _)| name.to_owned()).collect()
+}

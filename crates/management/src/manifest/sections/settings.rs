@@ -1,0 +1,96 @@
+//! The values of the cluster in a manifest.
+
+use config::ClusterValues;
+use config::cluster_values::{self, normalize_boolean_word, object_prefix};
+use config::secrets::{HIDDEN, redacted_value};
+use node::Node;
+
+use crate::manifest::backlog::Buffer;
+use crate::manifest::owners::{EntryKey, Section};
+use crate::manifest::plan::Plan;
+use crate::plugins::handle::ApplyMode;
+use crate::settings::changes::edit_settings;
+use crate::settings::edits::EditRequest;
+use crate::settings::history::History;
+use crate::settings::report::{SettingEffect, fault_lines};
+use crate::{Admin, Requester};
+
+const SECTION: Section = Section::Settings;
+
+pub fn check(declared: &ClusterValues, plan: &mut Plan) {
+    for (key, value) in declared {
+        plan.declared.insert(EntryKey::named(SECTION, key));
+        let value = if value == HIDDEN { "" } else { normalize_boolean_word(key, value) };
+        if let Err(why) = cluster_values::check(key, value) {
+            plan.add_problem(SECTION, None, key, why);
+        }
+    }
+}
+
+/// Returns the one change that sets and unsets all values, after all nodes have checked it.
+pub async fn plan(
+    admin: &Admin,
+    declared: &ClusterValues,
+    requester: &Requester,
+    plan: &mut Plan,
+) -> Option<EditRequest> {
+    let problems = plan.problems.len();
+    check(declared, plan);
+    let (present, mut edits) = (History::of_node(&admin.node).values(), EditRequest::default());
+    for (key, value) in declared {
+        let (value, old) = (normalize_boolean_word(key, value), present.get(key));
+        if value == HIDDEN && old.is_none() {
+            plan.add_problem(SECTION, None, key, format!("{key}: the cluster has no value that {HIDDEN} could keep"));
+        }
+        let difference = |old: &String| {
+            let text = format!("{} -> {}", redacted_value(key, old), redacted_value(key, value));
+            Vec::from_iter((value != HIDDEN && normalize_boolean_word(key, old) != value).then_some(text))
+        };
+        if plan.compare(&EntryKey::named(SECTION, key), old.map(difference)) {
+            edits.set.insert(key.clone(), value.to_owned());
+        }
+    }
+    edits.unset = plan.removals(SECTION, |key| present.contains_key(&key.1)).into_iter().map(|key| key.1).collect();
+    if plan.problems.len() > problems || (edits.set.is_empty() && edits.unset.is_empty()) {
+        return None;
+    }
+    let is_limit = |key: &&String| ["ttl", "size", "bytes", "address", "url"].iter().any(|end| key.ends_with(end));
+    let shrinks = edits.set.keys().filter(|key| !key.ends_with("address") && !key.ends_with("url"));
+    plan.endangered_buffers.extend(shrinks.chain(&edits.unset).filter(is_limit).filter_map(|key| buffer_of(key)));
+    match edit_settings(admin, edits.clone(), requester.clone(), ApplyMode::DryRun).await {
+        Ok(report) => {
+            for change in report.changes {
+                match (change.effect, change.by) {
+                    (SettingEffect::Restart, _) => plan.warn(format!("{} needs a restart of the nodes", change.name)),
+                    (SettingEffect::Shadowed, Some(by)) => plan.warn(format!("{by} overrides {}", change.name)),
+                    _ => {}
+                }
+            }
+            report.warnings.into_iter().for_each(|warning| plan.warn(warning));
+        }
+        Err(faults) => {
+            for (fault, line) in faults.iter().zip(fault_lines(&faults)) {
+                plan.add_problem(SECTION, None, fault.name.as_deref().unwrap_or_default(), line);
+            }
+        }
+    }
+    Some(edits)
+}
+
+/// Returns the buffer of the bridge or the web hook that a key belongs to.
+fn buffer_of(key: &str) -> Option<Buffer> {
+    let of_bridge = object_prefix(key).and_then(|object| object.strip_prefix("bridge.mqtt."));
+    let name =
+        of_bridge.map(|name| format!("bridge:{name}")).or(key.starts_with("web.hook.").then(|| "web_hook".into()));
+    Some(Buffer { name: name?, is_replicated: false })
+}
+
+pub fn dump(node: &Node) -> ClusterValues {
+    let mut values = History::of_node(node).values();
+    for (key, value) in &mut values {
+        if redacted_value(key, value) != *value {
+            *value = HIDDEN.to_owned();
+        }
+    }
+    values
+}

@@ -1,0 +1,9 @@
+//! The view into queues (ADR 0137). `local` reads the parts of a queue that this node has, and `reader` joins those of all nodes.
+
+pub mod background;
+pub mod lag;
+pub mod local;
+pub mod message;
+pub mod reader;
+pub mod removal;
+pub mod stalls;

@@ -1,0 +1,40 @@
+//! The buffers of actions, the web hook, bridges and hook servers, on this node and on the others.
+
+use integration::delivery::QueueMetrics;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{Admin, Refusal, Result, query, query_table};
+
+query_table! {
+    "Buffer" Find(name: String) -> Option<NodeBuffer> = |admin| local_buffers(admin).find(|it| it.name == name);
+}
+
+/// A buffer on one node.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct NodeBuffer {
+    pub node: String,
+    /// `RULE/ACTION`, `sql:RULE`, `web_hook`, `bridge:NAME` or `exhook:NAME`.
+    pub name: String,
+    /// Of a rule's buffer: its action and its rule, as their author has named them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
+    #[serde(flatten)]
+    pub metrics: QueueMetrics,
+}
+
+/// Returns the named buffer of each running node that has it. Fails if no running node has it.
+pub async fn find_buffer(admin: &Admin, name: &str) -> Result<Vec<NodeBuffer>> {
+    let found: Vec<_> = query::ask_cluster(admin, Find(name.to_owned())).await?.into_iter().flatten().collect();
+    if found.is_empty() { Err(Refusal::not_found(format!("there is no buffer {name}"))) } else { Ok(found) }
+}
+
+pub fn local_buffers(admin: &Admin) -> impl Iterator<Item = NodeBuffer> {
+    let (queues, mut titles) = (admin.integration.delivery.queues(), admin.integration.delivery.titles());
+    queues.into_iter().map(move |(name, metrics)| NodeBuffer {
+        node: admin.node.name().to_owned(),
+        title: titles.remove(&name),
+        name,
+        metrics,
+    })
+}

@@ -1,0 +1,180 @@
+//! The schemas of payloads as the REST API, manifests and exports have them, and the checks of a change (ADR 0156).
+
+pub mod export;
+
+use std::collections::BTreeMap;
+
+use ::schemas::{Definition, Format, Registry, Schema};
+use integration::definition::Rule;
+use integration::schemas::{SCHEMAS, Schemas};
+use mqtt::tenant;
+use node::{Node, RecordMap, RecordWrite};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::refusal::Mistake;
+
+const NAME_BYTES_MAX: usize = 64;
+/// The limits of the platform, and of each tenant. A node compiles all schemas when it starts.
+const COUNT_MAX: [usize; 2] = [1_000, 50];
+const BYTES_MAX: [usize; 2] = [16 << 20, 1 << 20];
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct SchemaEntry {
+    /// Up to 64 letters, digits, `-`, `_` and `.`.
+    pub name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    #[serde(rename = "type")]
+    pub kind: SchemaType,
+    /// The text of each `.proto` file, by the name with which it is imported.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub files: BTreeMap<String, String>,
+    /// The message type of a payload. It may be left out if there is only one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+    /// The payloads of this topic filter are shown as JSON.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SchemaType {
+    #[default]
+    Protobuf,
+    Cbor,
+}
+
+/// The definitions by their qualified names.
+pub type Definitions = BTreeMap<String, Definition>;
+
+impl SchemaEntry {
+    pub fn new(stored_name: &str, Definition { format, files, message, topic }: Definition) -> SchemaEntry {
+        let (name, tenant) = (tenant::device_name(stored_name).to_owned(), tenant::of(stored_name).map(str::to_owned));
+        let kind = if format == Format::Cbor { SchemaType::Cbor } else { SchemaType::Protobuf };
+        SchemaEntry { name, tenant, kind, files, message, topic }
+    }
+
+    /// Returns the qualified name, and the compiled schema. This blocks.
+    pub fn compile(self) -> Result<(String, Schema), Mistake> {
+        let SchemaEntry { name, tenant, kind, files, message, topic } = self;
+        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        if !is_plain || !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || name.len() > NAME_BYTES_MAX {
+            let why = "letters, digits, -, _ and ., and begins with a letter or digit";
+            return Err(("name", format!("a name has up to {NAME_BYTES_MAX} {why}")));
+        } else if tenant.as_deref().is_some_and(|name| !tenant::is_valid_name(name)) {
+            return Err(("tenant", "no tenant can have this name".to_owned()));
+        }
+        let format = if kind == SchemaType::Cbor { Format::Cbor } else { Format::Protobuf };
+        let schema = Schema::compile(Definition { format, files, message, topic })?;
+        Ok((tenant::stored_name(tenant.as_deref(), &name).into_owned(), schema))
+    }
+}
+
+pub fn decode_records(all: &RecordMap) -> Definitions {
+    all.iter().filter_map(|(name, value)| Some((name.to_string(), serde_json::from_slice(value).ok()?))).collect()
+}
+
+pub fn definitions(node: &Node) -> Definitions {
+    decode_records(&node.records(SCHEMAS).all())
+}
+
+pub fn record_write(name: &str, definition: Option<&Definition>) -> RecordWrite {
+    (SCHEMAS.key(name), definition.and_then(|it| serde_json::to_vec(it).ok()))
+}
+
+/// Checks the limits of the owner of this schema.
+pub fn check_limits(name: &str, all: &Definitions) -> Result<(), Mistake> {
+    let owner = tenant::of(name);
+    let own = all.iter().filter(|(other, _)| tenant::of(other) == owner);
+    let bytes: usize = own.clone().flat_map(|(_, it)| it.files.values()).map(String::len).sum();
+    let [count_max, bytes_max] = [COUNT_MAX, BYTES_MAX].map(|limits| limits[usize::from(owner.is_some())]);
+    let why = || ("", format!("the limit is {count_max} schemas, with {} MB in all", bytes_max >> 20));
+    (own.count() <= count_max && bytes <= bytes_max).then_some(()).ok_or_else(why)
+}
+
+/// A rule, as far as the checks of schemas need it.
+#[derive(Clone, Copy)]
+pub struct RuleText<'a> {
+    pub id: &'a str,
+    pub sql: &'a str,
+    pub dialect: rules::Dialect,
+    /// Its position in a manifest, if that adds or changes it.
+    pub changed_at: Option<usize>,
+}
+
+impl<'a> From<&'a Rule> for RuleText<'a> {
+    fn from(rule: &'a Rule) -> Self {
+        RuleText { id: &rule.id, sql: &rule.rawsql, dialect: rule.dialect, changed_at: None }
+    }
+}
+
+/// Returns the first of these rules that would fail without a schema of the platform, or without the message type that it names.
+pub fn broken_rule<'a>(
+    name: &str,
+    new: Option<&Schema>,
+    mut rules: impl Iterator<Item = RuleText<'a>>,
+) -> Option<String> {
+    rules.find_map(|RuleText { id, sql, dialect, .. }| {
+        let statement = sql.contains(name).then(|| rules::Statement::compile_in(dialect, sql).ok())??;
+        let mut uses = statement.schemas().iter().filter(|(own, _)| own == name);
+        let why = uses.find_map(|(_, message)| match new {
+            None => Some(format!("it names the schema {name}")),
+            Some(schema) => schema.codec(message.as_deref()).err(),
+        });
+        why.map(|why| format!("the rule {id} would fail: {why}"))
+    })
+}
+
+/// Says so unless the platform or a tenant has a schema of this name, and whether one has a similar name.
+pub fn missing<'a>(name: &str, all: impl Iterator<Item = &'a String>) -> Option<(String, bool)> {
+    let (names, why) =
+        (Vec::from_iter(all.map(|it| tenant::device_name(it))), format!("there is no schema {name:.64}"));
+    (!names.contains(&name)).then(|| match config::nearest_word(name, names.iter().copied()) {
+        Some(near) => (format!("{why}; did you mean `{near}`?"), true),
+        None => (why, false),
+    })
+}
+
+/// Warns of each schema and message type that a statement names in vain.
+pub fn rule_warnings(node: &Node, registry: &Registry, sql: &str, dialect: rules::Dialect) -> Vec<String> {
+    let lacks_births = sql.contains("spb_decode") && !node.settings().modules.loaded.is_on("emqx_mod_sparkplug");
+    let advice = "aliases get no names until you run `emqx_ctl conf set plugins.preset.emqx_mod_sparkplug on`";
+    let statement = sql.contains("schema_").then(|| rules::Statement::compile_in(dialect, sql).ok()).flatten();
+    let fault = |(name, message): &(String, Option<String>)| match registry.0.get(name) {
+        Some(schema) => schema.codec(message.as_deref()).err(),
+        None => missing(name, registry.0.keys()).map(|(why, _)| why),
+    };
+    statement
+        .iter()
+        .flat_map(|it| it.schemas())
+        .filter_map(fault)
+        .chain(lacks_births.then(|| advice.to_owned()))
+        .collect()
+}
+
+/// A payload as a view shows it beside its bytes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Decoded {
+    /// The payload as JSON text, if its topic has a schema or is one of Sparkplug. It is cut like the payload.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub json: Option<String>,
+    /// The reason why such a payload does not decode.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub json_error: Option<String>,
+}
+
+impl Decoded {
+    pub fn new(schemas: &Schemas, stored_topic: &str, payload: &[u8], bytes_max: usize) -> Decoded {
+        match schemas.as_json(stored_topic, payload) {
+            None => Decoded::default(),
+            Some(Err(why)) => Decoded { json: None, json_error: Some(why) },
+            Some(Ok(mut json)) => {
+                json.truncate(json.floor_char_boundary(bytes_max));
+                Decoded { json: Some(json), json_error: None }
+            }
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Changes of settings that come from the API, from an import or from SIGHUP.
+
+use std::sync::Arc;
+
+use platform::Clock;
+use platform::log::NOTICE;
+use serde_json::json;
+use tokio::signal::unix::Signal;
+
+use super::edits::EditRequest;
+use super::report::{Fault, Faults, Outcome, Report, fault_lines};
+use super::rollout::{self, ChangeRequest};
+use crate::audit::change::{Change, Details};
+use crate::plugins::handle::{ApplyMode, SettingsJob};
+use crate::{Admin, Code, Refusal, Requester, Result};
+
+/// Changes values for the whole cluster, all or none. The refusal has a line for each fault.
+pub async fn apply(admin: &Admin, edits: EditRequest, requester: Requester) -> Result<Report> {
+    edit_settings(admin, edits, requester, ApplyMode::Apply).await.map_err(refusal_from_faults)
+}
+
+pub async fn edit_settings(admin: &Admin, request: EditRequest, requester: Requester, mode: ApplyMode) -> Outcome {
+    let request = request.validate()?;
+    let is_about_accounts = |key: &String| key.starts_with("management.") || key.starts_with("dashboard.");
+    let quotes_accounts = |value: &String| value.contains("$(management.") || value.contains("$(dashboard.");
+    let mut keys = request.set.keys().chain(&request.unset).chain(&request.remove);
+    if requester.is_api_key && (keys.any(is_about_accounts) || request.set.values().any(quotes_accounts)) {
+        return Err(Fault::list_of_one("an API key cannot change `management.*` and `dashboard.*`"));
+    }
+    if !requester.owns_node {
+        request.check_paths(&admin.node.settings())?;
+    }
+    rollout::submit_change(admin, ChangeRequest::Edit(request), requester.account, mode).await
+}
+
+/// Reloads the configuration files after each SIGHUP, and writes the result to the log file.
+pub async fn reload_on_sighup(mut hangup: Signal, admin: Arc<Admin>) {
+    while hangup.recv().await.is_some() {
+        let (code, answer) = match admin.plugins.run_settings_job(SettingsJob::Reload(ApplyMode::Apply)).await {
+            // Log rotation also sends SIGHUP, so a reload without changes is normal.
+            Ok(report) if report.changes.is_empty() => {
+                tracing::info!("SIGHUP: the files have not changed");
+                continue;
+            }
+            Ok(report) => {
+                let changes: Vec<_> =
+                    report.changes.iter().map(|it| format!("{} ({:?})", it.name, it.effect)).collect();
+                tracing::warn!(target: NOTICE, changes = changes.join(", "), "SIGHUP: the files were read again");
+                report.warnings.iter().for_each(|line| tracing::warn!("{line}"));
+                (0, json!({"data": report}))
+            }
+            Err(faults) => {
+                tracing::error!(
+                    why = fault_lines(&faults).join("; "),
+                    "SIGHUP: the files cannot be applied, and nothing has changed"
+                );
+                (Code::BadRequest as u16, json!({"problems": faults}))
+            }
+        };
+        let change = Change {
+            at: Clock::epoch().0,
+            node: admin.node.name().to_owned(),
+            account: "SIGHUP".to_owned(),
+            tenant: None,
+            from: "signal".to_owned(),
+            method: "POST".to_owned(),
+            path: "/api/v4/nodes/self/settings/reload".to_owned(),
+            status: 200,
+            code: Some(code),
+            details: Details::from_settings_answer(&answer),
+        };
+        admin.audit.record(change, None).await;
+    }
+}
+
+pub fn refusal_from_faults(faults: Faults) -> Refusal {
+    let mut lines = fault_lines(&faults);
+    lines.extend(faults.iter().all(|fault| !fault.may_have_changed).then(|| "Nothing has changed.".to_owned()));
+    Refusal::new(Code::BadRequest, "settings_refused", lines.join("\n")).with_field("problems", json!(faults))
+}

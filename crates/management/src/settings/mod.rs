@@ -1,0 +1,9 @@
+//! The data of changes of settings (ADR 0047). `api/settings/` takes a change through the cluster, and `plugins/settings.rs` applies it
+//! in one node.
+
+pub mod changes;
+pub mod edits;
+pub mod history;
+pub mod report;
+pub mod rollout;
+pub mod undo;

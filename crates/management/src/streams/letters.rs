@@ -1,0 +1,70 @@
+//! The dead letters of a declared queue. Each session group has those of its own workers.
+
+use broker::replica::SessionGroup;
+use broker::streams::log::{Change, Excerpt, Item, Log, Wanted};
+
+use super::log::NodeLog;
+use crate::{Refusal, Result};
+
+/// Number of dead letters that one request to the Raft log removes.
+const STEP: usize = 1_000;
+
+/// The position of a dead letter and the number of its group, which sort by time.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LetterId(pub u64, pub usize);
+
+impl LetterId {
+    pub fn parse(text: &str) -> Result<LetterId> {
+        let parts = text.split_once('-').and_then(|(position, group)| position.parse().ok().zip(group.parse().ok()));
+        parts
+            .map(|(position, group)| LetterId(position, group))
+            .ok_or_else(|| Refusal::bad_parameter("no dead letter has such an id"))
+    }
+}
+
+impl std::fmt::Display for LetterId {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "{}-{}", self.0, self.1)
+    }
+}
+
+fn unanswered(group: SessionGroup) -> Refusal {
+    Refusal::no_quorum(format!("session group {group} does not answer"))
+}
+
+async fn read(log: &NodeLog, group: SessionGroup, id: &str, from: u64, limit: usize) -> Result<Option<Excerpt>> {
+    log.read(group, id, Wanted::From(from, limit)).await.ok_or_else(|| unanswered(group))
+}
+
+/// Returns the oldest dead letters after an id, and whether there are more.
+pub async fn list(log: &NodeLog, id: &str, after: LetterId, limit: usize) -> Result<(Vec<(LetterId, Item)>, bool)> {
+    let (mut all, mut complete_until) = (Vec::new(), None::<LetterId>);
+    for group in Vec::from_iter(log.groups().iter()) {
+        let from = after.0.saturating_add((group.index() <= after.1).into());
+        let Some(Excerpt { items, has_more, .. }) = read(log, group, id, from, limit).await? else { continue };
+        all.extend(items.into_iter().map(|item| (LetterId(item.id.position, group.index()), item)));
+        complete_until = complete_until.into_iter().chain(all.last().filter(|_| has_more).map(|(id, _)| *id)).min();
+    }
+    all.sort_by_key(|(id, _)| *id);
+    let count = all.partition_point(|(id, _)| complete_until.is_none_or(|end| *id <= end)).min(limit);
+    let has_more = count < all.len() || complete_until.is_some();
+    all.truncate(count);
+    Ok((all, has_more))
+}
+
+/// Resends or deletes one dead letter, or all that exist now. Returns their number.
+pub async fn remove(log: &NodeLog, id: &str, only: Option<LetterId>, resends: bool) -> Result<usize> {
+    let mut count = 0;
+    for group in Vec::from_iter(log.groups().iter().filter(|group| only.is_none_or(|it| it.1 == group.index()))) {
+        let (mut from, mut end) = only.map_or((0, u64::MAX), |it| (it.0, it.0.saturating_add(1)));
+        while let Some(excerpt) = read(log, group, id, from, if only.is_some() { 1 } else { STEP }).await? {
+            // A job that fails again is a new dead letter.
+            end = end.min(excerpt.horizon.end);
+            let letters = Vec::from_iter(excerpt.items.iter().map(|item| item.id).filter(|it| it.position < end));
+            let Some(last) = letters.last() else { break };
+            (from, count) = (last.position + 1, count + letters.len());
+            log.change(group, Change::Letters { id, letters, resends }).await.ok_or_else(|| unanswered(group))?;
+        }
+    }
+    Ok(count)
+}
