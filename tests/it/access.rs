@@ -140,7 +140,7 @@ fn a_banned_client_is_disconnected_and_refused_on_every_node() {
     by_name.ended();
     good.ping();
     for node in &nodes {
-        until("the ban is known", || node.ctl(&["banned", "list"]).ok().lines().count() == 2);
+        until("the ban is known", || node.json(&["banned", "list"]).as_array().unwrap().len() == 2);
         assert_eq!(node.connect("bad").refused(), BANNED);
         assert_eq!(node.connect("bad").level(Level::V311).refused(), 5);
         assert_eq!(node.connect("y").login("joe", "x").refused(), BANNED);
@@ -506,7 +506,7 @@ fn clients_that_connect_too_often_are_banned_for_a_while() {
     node.client("often").close();
     assert_eq!(node.connect("often").refused(), BANNED);
     assert_eq!(node.connect("often").refused(), BANNED);
-    assert!(node.ctl(&["banned", "list"]).ok().contains("by=flapping detector"));
+    assert!(node.ctl(&["banned", "list"]).ok().contains("flapping detector"));
     node.client("seldom").ping();
     until("the ban is over", || matches!(node.connect("often").answer().1, Packet::Connack { code: 0, .. }));
 }

@@ -235,9 +235,12 @@ fn refused_messages_become_dead_letters_and_a_hanging_broker_loses_none() {
         device.publish("t/open", version, 1);
         assert_eq!(reader.message_within(GIVEN_UP_WITHIN).unwrap().text(), version);
         reaches(&node, "/queue/queued", json!(0));
-        bridges(&node, "show b").has(&format!("dead letters : {count}"));
-        bridges(&node, "dead-letters b").has(cause).has("payload=largelarge");
-        node.ctl(&["buffers", "dead-letters", "bridge:b"]).has(cause).has("target='t/open', payload='largelarge");
+        assert_eq!(
+            bridges(&node, "show b").rows().iter().find(|row| row[0] == "queue.dead_letters").unwrap()[1],
+            count.to_string()
+        );
+        bridges(&node, "dead-letters b").has(cause).has("  largelarge");
+        node.ctl(&["buffers", "dead-letters", "bridge:b"]).has(cause).has("t/open  largelarge");
         bridges(&node, "dead-letters b delete").ok();
     }
     reload(&node, &lines("b", node.port(6), "forwards = t/#; retry_interval = 1s"));

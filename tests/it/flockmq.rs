@@ -19,10 +19,34 @@ fn help_version_and_completions_need_no_node() {
     node.flockmq(&["clints", "list"]).has("did you mean `clients`?").fails();
     node.flockmq(&["users", "list"]).has("Start one with `flockmq run`").fails();
 
-    let script = "source <(bin/flockmq completions bash); COMP_WORDS=(bin/flockmq clients k) COMP_CWORD=2
-        _flockmq bin/flockmq k; echo \"${COMPREPLY[@]}\"";
-    let said = Command::new("bash").args(["-c", script]).current_dir(&node.root).output().unwrap();
-    assert_eq!(String::from_utf8_lossy(&said.stdout), "kick\n", "{said:?}");
+    node.flockmq(&["help", "streams", "read"]).has("--from <TIME>").ok();
+
+    for (typed, offered) in [
+        ("clients k", "kick"),
+        ("clients ''", "history kick list show"),
+        ("apply --pr", "--prune"),
+        ("apply ''", ""),
+        ("--json clie", "clientid clients"),
+        ("--server http : //a : 1 clients k", "kick"),
+    ] {
+        let script = format!(
+            r#"source <(bin/flockmq completions bash); COMP_WORDS=(bin/flockmq {typed}); COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1))
+            _flockmq bin/flockmq "${{COMP_WORDS[-1]}}"; echo "${{COMPREPLY[@]}}""#
+        );
+        let said = Command::new("bash").args(["-c", &script]).current_dir(&node.root).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&said.stdout).trim_end(), offered, "{said:?}");
+    }
+}
+
+#[test]
+fn a_doctor_that_finds_a_fault_prints_it_under_both_names() {
+    let (mut node, absent) = (Node::new(), Node::new());
+    node.start();
+    let doctor = ["cluster", "doctor", &absent.name];
+    for said in [node.ctl(&doctor), node.flockmq(&doctor)] {
+        let report = said.has("checks found something wrong").fails();
+        assert!(report.contains(&absent.name) && report.contains("WRONG") && report.contains("what to do"), "{report}");
+    }
 }
 
 #[test]

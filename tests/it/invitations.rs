@@ -46,7 +46,7 @@ fn after_the_first_user_a_node_needs_an_invitation_for_each_join() {
     let command = format!("emqx_ctl cluster invite {}", c.name);
     b.logs(&command);
     c.ctl(&["cluster", "doctor", &b.name]).has(&command).fails();
-    b.flockmq(&["cluster", "doctor", &c.name]).has(&format!("flockmq cluster invite {}", c.name)).fails();
+    b.flockmq(&["cluster", "doctor", &c.name]).has(&format!(" cluster invite {}", c.name)).fails();
     assert_eq!(a.ctl(&["cluster", "invite", &b.name]).ok(), "Ignore.");
     a.ctl(&["cluster", "invite", "no name"]).fails();
 

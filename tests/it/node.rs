@@ -57,6 +57,11 @@ impl CommandOutput {
         assert!(self.out.contains(text) || self.err.contains(text), "no {text:?} in {self:?}");
         self
     }
+    /// The cells of the table on standard output, with its headings. The test fails if the exit code is not 0.
+    pub fn rows(&self) -> Vec<Vec<String>> {
+        let cells = |line: &str| line.split("  ").map(str::trim).filter(|it| !it.is_empty()).map(Into::into).collect();
+        self.ok().lines().map(cells).collect()
+    }
 }
 
 pub struct Node {

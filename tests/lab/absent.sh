@@ -27,7 +27,7 @@ send() {
 	n=$(on s1 mosquitto_pub -d -h 127.0.0.1 -V 5 -i sender -q 1 -t "$1" -f "$DIR/$2" --repeat "$3" | grep -c "PUBACK.*RC:$4)") || true
 	((n == $3)) || { echo "$n of $3 messages to $1 got the code $4"; return 1; }
 }
-has_alarm() { ctl s1 alarms list | grep -A1 -F "$1" | grep -qF "$2"; }
+has_alarm() { ctl s1 alarms list | grep -F "$1" | grep -qF "$2"; }
 dropped() { ctl s1 broker metrics | sed -n 's/^frames\.dropped *: *//p'; }
 head -c 900000 /dev/zero >"$DIR/large"
 echo small >"$DIR/small"

@@ -20,7 +20,7 @@ eventually says "has published it" ctl s2 message follow 'chaos/#' 2
 mqtt pub s1 -t plant/state -m on
 eventually grep -q "SEND PUBLISH" "$DIR/s2/log/screen.log"
 eventually grep -rq "PUBLISH" "$DIR"/s?/data/trace
-eventually eval '[[ $(ctl s2 topic-metrics list) == "chaos/0/odd: in "[1-9]* ]]'
+eventually eval 'ctl s2 topic-metrics list | grep -E "^chaos/0/odd +[1-9]"'
 shows '"code":0' api slow_subscriptions
 says allow ctl s2 acl explain screen subscribe plant/state
 clients settle

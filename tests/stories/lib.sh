@@ -118,7 +118,7 @@ end_traffic() {
 	clients finish
 	echo "ok: $totals"
 	for h in ${1:+$(running)}; do
-		for alarm in $(ctl "$h" alarms list | grep -o "^$1[^ ]*"); do ctl "$h" alarms deactivate "$alarm" || true; done
+		for alarm in $(ctl "$h" alarms list --json | jq -r '.[].alarms[].name' | grep "^$1"); do ctl "$h" alarms deactivate "$alarm" || true; done
 	done
 	expect_healthy
 }

@@ -17,7 +17,7 @@ step "the consumer stays away"
 clients archive away
 clients bulk 1100
 clients settle
-eventually eval 'all_alarms | grep -A 1 messages_dropped/queue_full | grep archive'
+eventually eval 'all_alarms | grep messages_dropped/queue_full | grep archive'
 
 step "it returns, and lacks no more messages than the nodes have counted"
 clients archive back

@@ -17,7 +17,7 @@ check() {
 		comes_to "$(seq $stage)" api $h 'clients/replicated/mqueue_messages?payload=plain' '.data.messages[].payload'
 		on $h mosquitto_sub -p 11883 -i "in-memory-$stage-$h" -c -q 1 -t "own/$stage/$h" -E
 		on $h mosquitto_pub -q 1 -t "own/$stage/$h" -m waiting
-		comes_to_say payload=waiting ctl "$(other $h)" queues show "in-memory-$stage-$h"
+		comes_to_say waiting ctl "$(other $h)" queues show "in-memory-$stage-$h"
 	done
 }
 at_each_stage check

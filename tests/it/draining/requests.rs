@@ -43,7 +43,6 @@ fn an_invalid_option_starts_nothing_and_its_error_has_the_cause() {
             "--evacuation --conn-evict-rate 0",
             "invalid --conn-evict-rate: it must be a whole number above 0, without a unit",
         ),
-        ("--evacuation --nodes SELF", "invalid --nodes: an evacuation has no such option"),
         (
             "--evacuation --migrate-to no@127.0.0.1",
             "invalid --migrate-to: no@127.0.0.1 is not a member of this cluster",
@@ -51,14 +50,17 @@ fn an_invalid_option_starts_nothing_and_its_error_has_the_cause() {
         ("--evacuation --migrate-to SELF", "invalid --migrate-to: SELF is the node to evacuate"),
         ("--evacuation --migrate-to OTHER", "invalid --migrate-to: OTHER takes no clients now"),
         ("--evacuation --migrate-to=", "invalid --migrate-to: it names no node"),
-        ("--evacuate", "--evacuate is unknown, or needs a value"),
-        ("--nodes SELF OTHER", "OTHER is no option; a list with spaces needs quotes"),
         ("--nodes SELF --nodes OTHER", "--nodes is given twice"),
         ("--nodes SELF,OTHER", "invalid --nodes: OTHER takes no clients now"),
         ("--rel-sess-threshold 1", "invalid --rel-sess-threshold: it must be a number above 1, such as 1.1"),
     ] {
         let said = ctl(&nodes[0], &format!("start {}", named(options)));
         assert_eq!(said.fails(), format!("Rebalance start error: {}", named(cause)));
+    }
+    for options in ["--evacuation --nodes SELF", "--evacuate", "--nodes SELF OTHER"] {
+        ctl(&nodes[0], &format!("start {}", named(options)))
+            .has("Rebalance start error: an unknown option or too many")
+            .fails();
     }
     assert_eq!(ctl(&nodes[0], "wait").fails(), "Rebalance disabled");
     serves(&nodes[0]);

@@ -322,8 +322,8 @@ fn a_tenant_reads_only_its_queues_in_both_apis_and_is_audited() {
     assert_eq!(ask("v4/shared/$share%2Fg%2F$tenants%2Fbolt%2Ft/mqueue").json()["data"]["count"], 0);
     assert_eq!(ask("v5/clients/$tenants%2Fbolt%2Fdevice/mqueue_messages").json()["code"], "CLIENTID_NOT_FOUND");
     node.ctl(&["queues", "show", "device", "--tenant", "bolt"])
-        .has("from=sender, size=4, payload=bolt)")
-        .has("base64=/w==");
+        .has("sender         4     plain     bolt\n")
+        .has("base64    /w==");
 
     let first = ask(&format!("v5/{QUEUED}?max_payload_bytes=9B")).json();
     let (message, position) = (&first["data"][0], first["meta"]["position"].as_str().unwrap());

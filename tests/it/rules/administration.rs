@@ -155,7 +155,7 @@ fn secrets_reach_only_their_receiver_and_dead_letters_are_sent_again() {
     ctl(&node, "rules dead-letters orders delete").ok();
     client.publish("t", "milk", 1);
     becomes(json!(["milk"]), letters);
-    ctl(&node, "rules dead-letters orders").has("payload='milk')").ok();
+    ctl(&node, "rules dead-letters orders").has("  milk\n").ok();
     let views = [
         "rules",
         "resources",

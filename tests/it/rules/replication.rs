@@ -68,10 +68,12 @@ fn a_join_reports_the_records_that_it_drops_and_a_leave_hands_them_over() {
         data(node, "POST rules", json!({"id": id, "rawsql": "SELECT * FROM t", "actions": actions}));
         let mut device = node.client("device");
         (0..3).for_each(|_| device.publish("t", id, 1));
-        let line = format!("', title='action 1 (Data to Web Server, {id}) of rule {id}')");
+        let line = format!("action 1 (Data to Web Server, {id}) of rule {id}");
         until("the records wait", || {
-            let list = node.ctl(&["buffers", "list"]).ok().to_owned();
-            list.lines().any(|it| it.contains("queued=3") && it.contains("last_error_at='") && it.ends_with(&line))
+            let rows = node.ctl(&["buffers", "list"]).rows();
+            let failed_at = rows[0].iter().position(|heading| heading == "LAST_ERROR_AT");
+            rows.iter()
+                .any(|row| row.last() == Some(&line) && row[2] == "3" && failed_at.is_some_and(|at| row[at] != "-"))
         });
     };
     queue(&b, "alone", "memory");

@@ -69,7 +69,8 @@ fn each_node_shows_and_repairs_the_buffers_of_the_cluster() {
     busy.client("device").publish("t", "milk", 1);
     for buffer in buffers {
         until_field(other, buffer, "is_failing", json!(true));
-        other.ctl(&["buffers", "list"]).has(&format!("name='{buffer}', node='{}', queued=1,", busy.name));
+        let rows = other.ctl(&["buffers", "list"]).rows();
+        assert!(rows.iter().any(|row| row[..3] == [buffer, &busy.name, "1"]), "{rows:?}");
         let metrics = send(busy, API, "admin:public", "GET /metrics", "").body;
         for (name, value) in [("failing", 1), ("queued", 1), ("max_bytes", 256 << 20)] {
             assert!(metrics.contains(&format!("emqx_buffer_{name}{{buffer=\"{buffer}\"}} {value}\n")), "{metrics}");

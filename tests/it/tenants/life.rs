@@ -36,7 +36,7 @@ pub fn data_of(node: &Node, tenant: &str) -> Value {
 }
 
 pub fn await_deletion(node: &Node, tenant: &str) {
-    until("the tenant is gone", || !ctl(node, "tenants list").ok().contains(&format!("({tenant},")));
+    until("the tenant is gone", || ctl(node, "tenants list").rows().iter().all(|row| row[0] != tenant));
 }
 
 /// Adds a tenant with a user of the same name, and with data of each kind. Its clients use the last node.
@@ -128,7 +128,8 @@ fn the_commands_of_the_guide_work_on_a_node_as_shipped() {
     assert_eq!([collector.message().line(), pump.message().line()], ["$tenants/acme/alarms/heat hot", "notices hot"]);
     for list in ["users list", "clients list", "subscriptions list", "retainer topics", "acl list", "banned list"] {
         let text = ctl(&node, &format!("{list} --tenant acme")).ok().to_owned();
-        assert!(text.lines().count() == 1 && !text.contains("$tenants"), "{list}: {text}");
+        let headings = usize::from(list == "banned list");
+        assert!(text.lines().count() == headings + 1 && !text.contains("$tenants"), "{list}: {text}");
     }
     ctl(&node, "tenants usage --csv").has("acme,").ok();
 
@@ -149,12 +150,12 @@ fn bad_input_gets_its_cause_and_changes_nothing() {
         ("tenants add b --max-conections 1", "--max-connections"),
         ("tenants add b --max-connections", "needs a value"),
         ("tenants update acme --max-sessions 8 --max-connections -1", "whole number"),
-        ("tenants update acme --max-byte-rate fast", "a size"),
+        ("tenants update acme --max-byte-rate fast", "size"),
         ("tenants suspend bolt", "no such tenant"),
         ("users add joe --tenant", "needs a value"),
         ("users add joe --tenant=acme", "incomplete"),
         ("users add joe secret --tenant bolt", "tenant"),
-        ("users add joe secret --tenant acme --platform", "cannot be a platform client"),
+        ("users add joe secret --tenant acme --platform", "--tenant cannot be used with --platform"),
         ("mgmt insert key Key --tenant bolt", "tenant"),
         ("mgmt insert key Key --tenant acme --role boss", "viewer"),
     ] {
@@ -309,7 +310,7 @@ fn an_export_restores_tenants_and_has_none_of_them_in_the_lists_of_older_release
     assert!(refusal.body.contains("but not that tenant"), "{}", refusal.body);
     ctl(&target, "users add acme other").ok();
     import().has("belongs to the platform").fails();
-    assert_eq!(ctl(&target, "tenants list").ok(), "");
+    assert_eq!(ctl(&target, "tenants list").ok(), "No entries.");
     ctl(&target, "users del acme").ok();
     ctl(&target, "clientid add acme other").ok();
     import().has("the login acme belongs to the platform").fails();
@@ -325,7 +326,7 @@ fn an_export_restores_tenants_and_has_none_of_them_in_the_lists_of_older_release
     assert_eq!(data_of(&target, "acme"), restored);
     ctl(&target, "tenants resume acme").ok();
     import().ok();
-    ctl(&target, "tenants list").has("state=active");
+    ctl(&target, "tenants list").has("acme  active");
     assert_eq!(device(&target, "acme", "c").open().subscribe("state", 1).message().line(), "state acme");
     assert_eq!(device(&target, "collector", "c").open().subscribe("$tenants/#", 1).message().text(), "acme");
 
@@ -384,5 +385,5 @@ fn the_last_of_10_000_tenants_cost_as_much_as_the_first() {
     }));
     println!("CPU ticks for each 1,000 tenants: {ticks:?}");
     assert!(ticks[8] + ticks[9] < 3 * (ticks[0] + ticks[1]), "{ticks:?}");
-    assert_eq!(ctl(&node, "tenants list").ok().lines().count(), 10_000);
+    assert_eq!(ctl(&node, "tenants list").ok().lines().skip(1).count(), 10_000);
 }

@@ -2,116 +2,110 @@
 
 use auth::Restriction;
 use hyper::Method;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::api_client::percent_encode;
-use super::command::{Command, CommandCall, command_table};
-use super::failure::{Failure, Outcome};
-use super::term::escape_control_characters;
-use super::users::send_access_change;
-use crate::api::acl::AclRule;
+use super::call::CommandCall;
+use super::command::{Command, command};
+use super::failure::{Failure, NOT_FOUND, Outcome};
+use super::parameter::{Parameter, flag, option};
+use super::term::{escape_control_characters, fill, pairs};
 use crate::api::explain::{Explanation, JudgedClient};
-use crate::rest::answer::Done;
 
-pub(super) const COMMANDS: &[Command] = command_table! {
-    "acl list" => |call| list(call, ""), "List all acls";
-    "acl list clientid" => |call| list(call, "/clientid"), "List clientid acls";
-    "acl list username" => |call| list(call, "/username"), "List username acls";
-    "acl list _all" => |call| list(call, "/$all"), "List $all acls";
-    "acl show clientid <Clientid>" => |call| show(call, "clientid"), "Lookup clientid acl detail";
-    "acl show username <Username>" => |call| show(call, "username"), "Lookup username acl detail";
-    "acl add clientid <Clientid> <Topic> <Action> <Access>" => |call| add(call, Some("clientid")), "Add clientid acl";
-    "acl add username <Username> <Topic> <Action> <Access>" => |call| add(call, Some("username")), "Add username acl";
-    "acl add _all <Topic> <Action> <Access>" => |call| add(call, None), "Add $all acl";
-    "acl add clientid <Clientid> <Topic> <Action> <Access> <Only>" => |call| add(call, Some("clientid")), "The same for some messages only, such as qos0,qos1,unretained";
-    "acl add username <Username> <Topic> <Action> <Access> <Only>" => |call| add(call, Some("username")), "The same for a user";
-    "acl add _all <Topic> <Action> <Access> <Only>" => |call| add(call, None), "The same for everybody";
-    "acl del clientid <Clientid> <Topic>" => |call| delete(call, "clientid"), "Delete clientid acl";
-    "acl del username <Username> <Topic>" => |call| delete(call, "username"), "Delete username acl";
-    "acl del _all <Topic>" => |call| delete(call, "$all"), "Delete $all acl";
-    "acl explain <ClientId> publish <Topic> [Options]" => |call| explain(call, "publish"), "Say whether a client may publish, and why. Options: qos1,retained; for an absent client --username NAME or --anonymous, and --address IP";
-    "acl explain <ClientId> subscribe <Topic> [Options]" => |call| explain(call, "subscribe"), "Say whether a client may subscribe, and why";
-    "acl explain <ClientId> receive <Topic> [Options]" => |call| explain(call, "receive"), "Say whether a client may receive a message, and why";
-    "acl cache-clean all" => clear_cache, "Clears acl cache on all nodes";
-    "acl cache-clean node <Node>" => clear_cache_of_node, "Clears acl cache on given node";
-    "acl cache-clean <ClientId>" => clear_cache_of_client, "Clears acl cache for given client";
-};
+const IDENTITY: &[Parameter] = &[
+    option("username", "NAME", "the user name of an absent client"),
+    flag("anonymous", "the absent client has no user name"),
+    option("address", "IP", "the address of an absent client").field("ip_address"),
+];
 
-fn rule_line(rule: &AclRule) -> String {
-    let holder = match (&rule.clientid, &rule.username) {
-        (Some(id), _) => format!("clientid = <<\"{}\">>", escape_control_characters(id)),
-        (None, Some(name)) => format!("username = <<\"{}\">>", escape_control_characters(name)),
-        (None, None) => "$all".to_owned(),
+pub(super) const COMMANDS: &[Command] = &[
+    list("acl list", "List all acls", "acl"),
+    list("acl list clientid", "List clientid acls", "acl/clientid"),
+    list("acl list username", "List username acls", "acl/username"),
+    list("acl list _all", "List $all acls", "acl/$all"),
+    list("acl show clientid <Clientid>", "Lookup clientid acl detail", "acl/clientid/{Clientid}"),
+    list("acl show username <Username>", "Lookup username acl detail", "acl/username/{Username}"),
+    add("acl add clientid <Clientid> <Topic> <Action> <Access>", "Add clientid acl"),
+    add("acl add username <Username> <Topic> <Action> <Access>", "Add username acl"),
+    add("acl add _all <Topic> <Action> <Access>", "Add $all acl"),
+    add(
+        "acl add clientid <Clientid> <Topic> <Action> <Access> <Only>",
+        "The same for some messages only, such as qos0,qos1,unretained",
+    ),
+    add("acl add username <Username> <Topic> <Action> <Access> <Only>", "The same for a user"),
+    add("acl add _all <Topic> <Action> <Access> <Only>", "The same for everybody"),
+    delete("acl del clientid <Clientid> <Topic>", "Delete clientid acl", "acl/clientid/{Clientid}/topic/{Topic}"),
+    delete("acl del username <Username> <Topic>", "Delete username acl", "acl/username/{Username}/topic/{Topic}"),
+    delete("acl del _all <Topic>", "Delete $all acl", "acl/$all/topic/{Topic}"),
+    explain(
+        "acl explain <ClientId> publish <Topic> [Only]",
+        "Say whether a client may publish, and why; qos1,retained or the like may follow",
+    )
+    .get("explain?action=publish"),
+    explain("acl explain <ClientId> subscribe <Topic> [Only]", "Say whether a client may subscribe, and why")
+        .get("explain?action=subscribe"),
+    explain("acl explain <ClientId> receive <Topic> [Only]", "Say whether a client may receive a message, and why")
+        .get("explain?action=receive"),
+    delete("acl cache-clean all", "Clears acl cache on all nodes", "acl-cache").text(DRAINED),
+    delete("acl cache-clean node <Node>", "Clears acl cache on given node", "nodes/{Node}/acl-cache").text(DRAINED),
+    delete("acl cache-clean <ClientId>", "Clears acl cache for given client", "clients/{ClientId}/acl_cache")
+        .text(DRAINED),
+];
+
+const DRAINED: &str = "ACL cache drain start OK";
+
+const fn list(words: &'static str, description: &'static str, path: &'static str) -> Command {
+    command(words, description)
+        .list(path)
+        .columns("username clientid all topic action access qos retain")
+        .lines(rule_line)
+}
+
+const fn add(words: &'static str, description: &'static str) -> Command {
+    command(words, description).post("acl").run(add_rule)
+}
+
+const fn delete(words: &'static str, description: &'static str, path: &'static str) -> Command {
+    command(words, description).delete(path).missing(NOT_FOUND)
+}
+
+const fn explain(words: &'static str, description: &'static str) -> Command {
+    command(words, description).options(IDENTITY).run(print_explanation)
+}
+
+fn rule_line(rule: &Value) -> String {
+    let holder = match (&rule["clientid"], &rule["username"]) {
+        (Value::String(_), _) => "clientid = <<\"{clientid}\">>",
+        (_, Value::String(_)) => "username = <<\"{username}\">>",
+        _ => "$all",
     };
-    let action = rule.action.as_str();
-    let (topic, access) = (escape_control_characters(&rule.topic), &rule.access);
-    let only = if rule.only.is_unrestricted() { String::new() } else { format!(" only = {}", rule.only) };
-    format!("Acl({holder} topic = <<\"{topic}\">> action = {action} access = {access}{only})\n")
+    let only = Restriction::deserialize(rule).ok().filter(|only| !only.is_unrestricted());
+    let only = only.map(|only| format!(" only = {only}")).unwrap_or_default();
+    let rest = fill("topic = <<\"{topic}\">> action = {action} access = {access}", rule);
+    format!("Acl({} {rest}{only})\n", fill(holder, rule))
 }
 
-/// Parses argument `n` as a QoS and retain restriction. Without that argument there is no restriction.
-fn parse_restriction(call: &CommandCall<'_>, n: usize) -> Result<Restriction, Failure> {
-    let read = call.args.get(n).map_or(Ok(Restriction::default()), |words| Restriction::from_words(words));
-    read.map_err(|why| Failure::message("bad_parameter", &why, format!("Error: {why}\n")))
+/// Takes the argument `Only`, a QoS and retain restriction, out of the request.
+fn take_restriction(call: &mut CommandCall<'_>) -> Result<Restriction, Failure> {
+    let read = call.take("Only").map_or(Ok(Restriction::default()), |words| Restriction::from_words(&words));
+    read.map_err(|why| Failure::new("bad_parameter", why))
 }
 
-/// Lists ACL rules. `holder` is a path suffix that selects them: empty for all, `/clientid` or `/clientid/c1`.
-fn list(call: &mut CommandCall<'_>, holder: &str) -> Outcome {
-    call.print_list(&format!("/api/v4/acl{holder}"), rule_line)
-}
-
-fn show(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
-    let holder = format!("/{kind}/{}", percent_encode(&call.arg(0)));
-    list(call, &holder)
-}
-
-/// Adds an ACL rule for a client id or user, whose name is the first argument. With `None` the rule is for all clients.
-fn add(call: &mut CommandCall<'_>, kind: Option<&str>) -> Outcome {
-    let first = usize::from(kind.is_some());
-    let (action, access) = (call.arg(first + 1), call.arg(first + 2));
+fn add_rule(call: &mut CommandCall<'_>) -> Outcome {
+    let (action, access) = (call.arg("Action"), call.arg("Access"));
     if !["pub", "sub", "pubsub", "receive"].contains(&&*action) || !["allow", "deny"].contains(&&*access) {
-        return Err(Failure::message("bad_parameter", "Input is illegal", "Error: Input is illegal\n"));
+        return Err(Failure::new("bad_parameter", "Input is illegal"));
     }
-    let mut body = json!(parse_restriction(call, first + 3)?);
-    (body["topic"], body["action"], body["access"]) = (json!(call.arg(first)), json!(action), json!(access));
-    if let Some(kind) = kind {
-        body[kind] = Value::String(call.arg(0));
-    }
-    send_access_change(call, Method::POST, "/api/v4/acl", Some(body))
+    let (mut rule, (path, fields)) = (json!(take_restriction(call)?), call.request()?);
+    fields.iter().flat_map(pairs).for_each(|(name, value)| rule[name] = value.clone());
+    let done = call.api.send(Method::POST, &path, Some(rule))?;
+    call.show(&done)
 }
 
-/// Removes an ACL rule. The arguments are a topic, with the name of the client id or user before it.
-fn delete(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
-    let args: Vec<String> = call.args.iter().map(|word| percent_encode(word)).collect();
-    let path = match args.as_slice() {
-        [topic] => format!("/api/v4/acl/{kind}/topic/{topic}"),
-        [name, topic] => format!("/api/v4/acl/{kind}/{name}/topic/{topic}"),
-        _ => return Err(Failure::not_found()),
-    };
-    send_access_change(call, Method::DELETE, &path, None)
-}
-
-fn explain(call: &mut CommandCall<'_>, action: &str) -> Outcome {
-    const LAST_OPTIONS: &str = "the last options are --username NAME or --anonymous, and --address IP";
-    let (client, topic) = (percent_encode(&call.arg(0)), percent_encode(&call.arg(1)));
-    let mut identity = String::new();
-    if let Some(at) = call.args.iter().skip(2).position(|word| word.starts_with("--")) {
-        let mut options = call.args.split_off(2 + at).into_iter();
-        while let Some(option) = options.next() {
-            let parameter = match option {
-                "--username" => options.next().map(|name| format!("&username={}", percent_encode(name))),
-                "--address" => options.next().map(|address| format!("&ip_address={}", percent_encode(address))),
-                _ => (option == "--anonymous").then(|| "&anonymous=true".to_owned()),
-            };
-            identity += &parameter
-                .ok_or_else(|| Failure::message("bad_parameter", LAST_OPTIONS, format!("Error: {LAST_OPTIONS}\n")))?;
-        }
-    }
-    let Restriction { qos, retain } = parse_restriction(call, 2)?;
+fn print_explanation(call: &mut CommandCall<'_>) -> Outcome {
+    let Restriction { qos, retain } = take_restriction(call)?;
     let (qos, retain) = (qos.last().unwrap_or(&0), retain.unwrap_or(false));
-    let path =
-        format!("/api/v4/explain?action={action}&clientid={client}&topic={topic}&qos={qos}&retain={retain}{identity}");
-    let explained: Explanation = call.api.get(&path)?;
+    let explained: Explanation = call.api.get(&format!("{}&qos={qos}&retain={retain}", call.request()?.0))?;
     let mut text = format!("{}: {}\n", explained.result, escape_control_characters(&explained.reason));
     for step in &explained.steps {
         text.push_str(&format!("  {:<12}{:<8}{}\n", step.source, step.result, escape_control_characters(&step.text)));
@@ -127,23 +121,4 @@ fn explain(call: &mut CommandCall<'_>, action: &str) -> Outcome {
         _ => "\n",
     };
     call.print(&explained, text)
-}
-
-fn clear_cache(call: &mut CommandCall<'_>) -> Outcome {
-    clear_cache_at(call, "/api/v4/acl-cache")
-}
-
-fn clear_cache_of_node(call: &mut CommandCall<'_>) -> Outcome {
-    let path = format!("/api/v4/nodes/{}/acl-cache", percent_encode(&call.arg(0)));
-    clear_cache_at(call, &path)
-}
-
-fn clear_cache_of_client(call: &mut CommandCall<'_>) -> Outcome {
-    let path = format!("/api/v4/clients/{}/acl_cache", percent_encode(&call.arg(0)));
-    clear_cache_at(call, &path)
-}
-
-fn clear_cache_at(call: &mut CommandCall<'_>, path: &str) -> Outcome {
-    let done: Done = call.api.send(Method::DELETE, path, None).map_err(Failure::with_short_not_found)?;
-    call.print(&done, "ACL cache drain start OK\n")
 }

@@ -55,16 +55,16 @@ pub(crate) struct ApiClient {
     change_timeout: Duration,
     connection: Option<(Runtime, SendRequest<Full<Bytes>>)>,
     /// The node on another machine that takes the place of `node`.
-    server: Option<Arc<Server>>,
+    pub(super) server: Option<Arc<Server>>,
     remote: Option<(Runtime, remote::Connection)>,
-    /// True for `flockmq`, which finds clients, subscriptions and alarms on all nodes.
-    is_flockmq: bool,
     /// The members that did not contribute to one of the answers so far, because they are down or did not answer.
     pub silent: BTreeSet<String>,
     /// The warnings from the answers to change requests, whether these succeeded or failed.
     pub warnings: Vec<String>,
     /// The tenant inside which all requests act.
     pub tenant: Option<String>,
+    /// True if the user allows the losses that a change causes.
+    pub has_consent: bool,
 }
 
 #[derive(Deserialize)]
@@ -87,15 +87,6 @@ struct Meta {
     silent: Vec<String>,
 }
 
-/// Returns the path of the same list for all nodes, if `flockmq` shows that one.
-fn cluster_path(path: &str) -> Option<String> {
-    if path == "/api/v4/alarms" {
-        return Some(format!("{path}/activated"));
-    }
-    let rest = path.strip_prefix("/api/v4/nodes/self/")?;
-    ["clients", "subscriptions"].iter().any(|it| rest.starts_with(it)).then(|| format!("/api/v4/{rest}"))
-}
-
 impl ApiClient {
     pub fn new(node: &ControlledNode) -> ApiClient {
         ApiClient {
@@ -104,35 +95,22 @@ impl ApiClient {
             connection: None,
             server: None,
             remote: None,
-            is_flockmq: false,
             silent: BTreeSet::new(),
             warnings: Vec::new(),
             tenant: None,
+            has_consent: false,
         }
     }
 
     /// Returns a new API client for the same node, with a connection of its own.
     pub fn with_new_connection(&self) -> ApiClient {
         let (tenant, server) = (self.tenant.clone(), self.server.clone());
-        ApiClient { tenant, server, is_flockmq: self.is_flockmq, ..ApiClient::new(&self.node) }
-    }
-
-    pub(super) fn for_flockmq(node: &ControlledNode, server: Option<Arc<Server>>) -> ApiClient {
-        ApiClient { server, is_flockmq: true, ..ApiClient::new(node) }
+        ApiClient { tenant, server, has_consent: self.has_consent, ..ApiClient::new(&self.node) }
     }
 
     /// True if the node cannot read the files of this machine.
     pub fn is_remote(&self) -> bool {
         self.server.is_some()
-    }
-
-    pub fn own_name(&self) -> &'static str {
-        if self.is_flockmq { "flockmq" } else { "emqx_ctl" }
-    }
-
-    /// Returns a text with the commands in it under the name of this program.
-    pub fn with_own_name(&self, text: &str) -> String {
-        text.replace("`emqx_ctl ", &format!("`{} ", self.own_name()))
     }
 
     /// The data directory of the node.
@@ -166,22 +144,11 @@ impl ApiClient {
         Ok(self.request::<T>(&method, path, body)?.data)
     }
 
-    /// Calls `visit` for each item of a list, page by page.
-    pub fn get_pages(
-        &mut self,
-        path: &str,
-        visit: &mut dyn FnMut(Value) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        let separator = if path.contains('?') { '&' } else { '?' };
-        for page in 1_usize.. {
-            let path = format!("{path}{separator}_page={page}&_limit={PAGE_ITEMS}");
-            let answer: Envelope<Vec<Value>> = self.request(&Method::GET, &path, None)?;
-            answer.data.into_iter().try_for_each(&mut *visit)?;
-            if !answer.meta.hasnext {
-                break;
-            }
-        }
-        Ok(())
+    /// Gets a page of a list, and whether a further one follows. The first page is 1.
+    pub fn get_page(&mut self, path: &str, page: usize) -> Result<(Vec<Value>, bool), Failure> {
+        let path = with_query(path, &format!("_page={page}&_limit={PAGE_ITEMS}"));
+        let answer = self.request(&Method::GET, &path, None)?;
+        Ok((answer.data, answer.meta.hasnext))
     }
 
     /// Sends a GET request whose answer is not wrapped in `code` and `data`.
@@ -217,7 +184,7 @@ impl ApiClient {
             return Ok(answer);
         }
         let ErrorJson { code, message } = serde_json::from_slice(&answer).map_err(Failure::invalid_answer)?;
-        Err(Failure::Refused(Refused { error: code.to_lowercase(), message, node: None, problems: Vec::new() }))
+        Err(Failure::Refused(Refused { error: code.to_lowercase(), message, ..Refused::default() }))
     }
 
     fn request<T: DeserializeOwned>(
@@ -280,17 +247,15 @@ impl ApiClient {
         })
     }
 
-    /// Adds the tenant to a path, and for `flockmq` widens it to the cluster.
+    /// Adds the tenant to a path.
     fn scoped(&self, path: &str) -> String {
-        let of_cluster = cluster_path(path).filter(|_| self.is_flockmq);
-        let path = of_cluster.as_deref().unwrap_or(path);
-        let separator = if path.contains('?') { '&' } else { '?' };
-        let with_tenant = |name| format!("{path}{separator}{TENANT_PARAMETER}={}", percent_encode(name));
+        let with_tenant = |name| with_query(path, &format!("{TENANT_PARAMETER}={}", percent_encode(name)));
         self.tenant.as_deref().map_or_else(|| path.to_owned(), with_tenant)
     }
 
     fn exchange(&mut self, method: &Method, path: &str, media_type: &str, body: &str) -> Exchanged {
-        let path = &self.scoped(path);
+        let path = self.scoped(path);
+        let path = &if self.has_consent && method != Method::GET { with_query(&path, "yes=true") } else { path };
         let is_reused = self.connection.is_some();
         match self.send_once(method, path, media_type, body) {
             // The node closes idle connections, for instance while the user reads the previous page of output. A GET request
@@ -347,6 +312,11 @@ impl ApiClient {
             Err(_) => Err(Failure::TimedOut),
         }
     }
+}
+
+/// Appends `name=value` pairs to the query string of a path.
+pub(super) fn with_query(path: &str, pairs: &str) -> String {
+    format!("{path}{}{pairs}", if path.contains('?') { '&' } else { '?' })
 }
 
 fn decode<T: DeserializeOwned>(answer: &[u8]) -> Result<T, Failure> {

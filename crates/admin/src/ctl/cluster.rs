@@ -3,53 +3,92 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use hyper::Method;
 use node::doctor::{Finding, Verdict};
 use node::status::ClusterStatus;
 use platform::format;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::api_client::{ApiClient, percent_encode};
-use super::command::{Command, CommandCall, command_table};
-use super::failure::{Failure, FailureMessage, Outcome, Refused};
-use super::term::{cluster_status, erlang_atom, escape_control_characters};
+use super::api_client::ApiClient;
+use super::call::CommandCall;
+use super::command::{Command, command};
+use super::failure::{Failure, Outcome, Refused};
+use super::table;
+use super::term::{Program, cluster_status, erlang_atom, escape_control_characters};
 use crate::api::cluster::{ClusterChange, ClusterReport, Discovery, JoinPlan, JoinProgress};
 use crate::api::durable::NodeDurable;
 
-pub(super) const COMMANDS: &[Command] = command_table! {
-    "cluster join <Node>" => |call| join(call, cluster_status), "Join the cluster";
-    "cluster leave" => |call| leave(call, cluster_status), "Leave the cluster";
-    "cluster force-leave <Node>" => |call| force_leave(call, cluster_status), "Force the node leave from cluster";
-    "cluster status" => status, "Cluster status";
-    "cluster join <Node> --dry-run" => show_join_plan, "Show what a join would do, and do nothing";
-    "cluster join --dry-run <Node>" => show_join_plan, "";
-    "cluster invite <Node>" => invite, "Let a new node join a cluster that has logins";
-    "cluster doctor" => run_doctor, "Check the connections to all members, and list their problems";
-    "cluster doctor <Node>" => run_doctor, "Check the connection to a node, member or not";
-    "cluster discovery" => show_discovery, "Show whether automatic discovery acts";
-    "cluster discovery on" => enable_discovery, "Let automatic discovery act (again)";
-    "cluster discovery off" => disable_discovery, "Let automatic discovery rest";
-    "cluster heal" => heal, "Merge the sides of a partition when autoheal is off";
-};
+pub(crate) const JOIN: Command = command("cluster join <Node>", "Join the cluster")
+    .post("cluster/join")
+    .refusal("Failed to join the cluster: {cause}")
+    .cause(membership_cause);
+pub(crate) const LEAVE: Command = command("cluster leave", "Leave the cluster")
+    .post("cluster/leave")
+    .refusal("Failed to leave the cluster: {cause}")
+    .cause(membership_cause);
+pub(crate) const FORCE_LEAVE: Command = command("cluster force-leave <Node>", "Force the node leave from cluster")
+    .post("cluster/force-leave")
+    .refusal("Failed to remove the node from cluster: {cause}")
+    .cause(membership_cause);
+pub(crate) const STATUS: Command =
+    command("cluster status", "Cluster status").get("cluster").columns("running_nodes stopped_nodes healthy problems");
+pub(crate) const DISCOVERY_ON: Command = command("cluster discovery on", "Let automatic discovery act (again)")
+    .put("cluster/discovery")
+    .fields(r#"{"enabled":true}"#)
+    .run(print_discovery);
+
+pub(super) const COMMANDS: &[Command] = &[
+    JOIN.run(|call| join(call, cluster_status)),
+    LEAVE.run(|call| leave(call, cluster_status)),
+    FORCE_LEAVE.run(|call| force_leave(call, cluster_status)),
+    STATUS.run(status),
+    Command {
+        words: "cluster join <Node> --dry-run",
+        description: "Show what a join would do, and do nothing",
+        ..JOIN
+    }
+    .fields(r#"{"dry_run":true}"#)
+    .run(show_join_plan),
+    command("cluster invite <Node>", "Let a new node join a cluster that has logins")
+        .post("cluster/invite")
+        .run(|call| change(call, members_table, "Invite the node successfully. It may join once, within a day.")),
+    command("cluster doctor", "Check the connections to all members, and list their problems")
+        .get("cluster/doctor")
+        .run(run_doctor),
+    command("cluster doctor <Node>", "Check the connection to a node, member or not")
+        .get("cluster/doctor")
+        .run(run_doctor),
+    command("cluster discovery", "Show whether automatic discovery acts").get("cluster/discovery").run(print_discovery),
+    DISCOVERY_ON,
+    Command { words: "cluster discovery off", description: "Let automatic discovery rest", ..DISCOVERY_ON }
+        .fields(r#"{"enabled":false}"#),
+    command("cluster heal", "Merge the sides of a partition when autoheal is off")
+        .post("cluster/heal")
+        .run(|call| change(call, members_table, "Heal the cluster successfully.")),
+];
+
+/// The limit is long, because the node itself ends a join or a leave that makes no progress.
+const CHANGE_LIMIT: Duration = Duration::from_secs(24 * 3_600);
 
 /// A function that formats the members of the cluster.
 pub(crate) type StatusText = fn(&ClusterStatus) -> String;
 
+fn members_table(status: &ClusterStatus) -> String {
+    table::render(&json!(status), "running_nodes stopped_nodes")
+}
+
 fn status(call: &mut CommandCall<'_>) -> Outcome {
-    // Only the JSON output includes problems. The text output therefore need not wait for other nodes.
-    let report: ClusterReport =
-        call.api.get(&format!("/api/v4/cluster?problems={}", call.json || call.view.is_some()))?;
+    // The text of 4.4 has no problems, so it need not wait for other nodes.
+    let shows_problems = call.json || call.program == Program::Flockmq;
+    let report: ClusterReport = call.api.get(&format!("/api/v4/cluster?problems={shows_problems}"))?;
     call.print(&report, cluster_status(&report.status))
 }
 
 pub(crate) fn join(call: &mut CommandCall<'_>, status_text: StatusText) -> Outcome {
-    let target = json!({"node": call.arg(0)});
-    // The limit is long, because the node itself aborts a join that makes no progress.
-    let limit = Duration::from_secs(24 * 3_600);
-    let progress = |api: &mut ApiClient| join_progress(&api.get("/api/v4/cluster/join").ok()?);
-    let answer = call.post_with_progress("/api/v4/cluster/join", Some(target), limit, progress);
-    print_change(call, answer, status_text, "Join the cluster successfully.", "Failed to join the cluster")
+    let (path, target) = call.request()?;
+    let progress = |api: &mut ApiClient| join_progress(&api.get(&path).ok()?);
+    let change = call.post_with_progress(&path, target, CHANGE_LIMIT, progress)?;
+    print_change(call, &change, status_text, "Join the cluster successfully.")
 }
 
 /// Formats the progress of a join; `None` while the node has received no data.
@@ -62,14 +101,12 @@ fn join_progress(&JoinProgress { retained, session_bytes, session_bytes_total }:
 }
 
 pub(crate) fn leave(call: &mut CommandCall<'_>, status_text: StatusText) -> Outcome {
-    // The limit is long, because the node itself gives up if its replicas stop moving.
-    let limit = Duration::from_secs(24 * 3_600);
     let progress = |api: &mut ApiClient| {
         let (nodes, _) = api.get_from_all_nodes::<NodeDurable>("/api/v4/durable_sessions").ok()?;
         leave_progress(&nodes.into_iter().find(|it| it.node == api.node_name())?)
     };
-    let answer = call.post_with_progress("/api/v4/cluster/leave", None, limit, progress);
-    print_change(call, answer, status_text, "Leave the cluster successfully.", "Failed to leave the cluster")
+    let change = call.post_with_progress(&call.request()?.0, None, CHANGE_LIMIT, progress)?;
+    print_change(call, &change, status_text, "Leave the cluster successfully.")
 }
 
 /// Formats the progress of a leave; `None` unless the node votes in some of twelve session groups.
@@ -84,129 +121,57 @@ fn leave_progress(own: &NodeDurable) -> Option<String> {
 }
 
 pub(crate) fn force_leave(call: &mut CommandCall<'_>, status_text: StatusText) -> Outcome {
-    let target = json!({"node": call.arg(0)});
-    let done = "Remove the node from cluster successfully.";
-    let done = format!("{done}{}", super::durable::force_leave_loss_warning(call).unwrap_or_default());
-    request_membership_change(
-        call,
-        "force-leave",
-        Some(target),
-        status_text,
-        &done,
-        "Failed to remove the node from cluster",
-    )
+    let warning = super::durable::force_leave_loss_warning(call).unwrap_or_default();
+    change(call, status_text, &format!("Remove the node from cluster successfully.{warning}"))
 }
 
-fn invite(call: &mut CommandCall<'_>) -> Outcome {
-    let target = json!({"node": call.arg(0)});
-    let done = "Invite the node successfully. It may join once, within a day.";
-    request_membership_change(call, "invite", Some(target), cluster_status, done, "Failed to invite the node")
+fn change(call: &mut CommandCall<'_>, status_text: StatusText, done: &str) -> Outcome {
+    let change = call.send()?;
+    print_change(call, &change, status_text, done)
 }
 
-fn heal(call: &mut CommandCall<'_>) -> Outcome {
-    request_membership_change(
-        call,
-        "heal",
-        None,
-        cluster_status,
-        "Heal the cluster successfully.",
-        "Failed to heal the cluster",
-    )
-}
-
-fn request_membership_change(
-    call: &mut CommandCall<'_>,
-    verb: &str,
-    body: Option<Value>,
-    status_text: StatusText,
-    done: &str,
-    failed: &str,
-) -> Outcome {
-    let path = format!("/api/v4/cluster/{verb}");
-    let answer = call.api.send(Method::POST, &path, body);
-    print_change(call, answer, status_text, done, failed)
-}
-
-fn print_change(
-    call: &mut CommandCall<'_>,
-    answer: Result<ClusterChange, Failure>,
-    status_text: StatusText,
-    done: &str,
-    failed: &str,
-) -> Outcome {
-    let change = answer.map_err(|failure| format_membership_failure(failed, failure))?;
-    match &change.status {
-        Some(status) => {
-            let mut text =
-                format!("{done}\n{}{}", status_text(status), unconfirmed_leave_warning(&change.untold_nodes));
-            if let Some(count) = change.dropped_records {
-                let _ =
-                    writeln!(text, "Records of rules that were dropped, as their receivers did not take them: {count}");
-            }
-            call.print(&change, text)
-        }
-        None => call.print(&change, "Ignore.\n"),
+fn print_change(call: &mut CommandCall<'_>, change: &ClusterChange, status_text: StatusText, done: &str) -> Outcome {
+    let Some(status) = &change.status else { return call.print(change, "Ignore.\n") };
+    let members = if call.program == Program::Flockmq { members_table(status) } else { status_text(status) };
+    let mut text = format!("{done}\n{members}{}", unconfirmed_leave_warning(&change.untold_nodes, call.program));
+    if let Some(count) = change.dropped_records {
+        let _ = writeln!(text, "Records of rules that were dropped, as their receivers did not take them: {count}");
     }
+    call.print(change, text)
 }
 
 /// Returns a warning if no member of the former cluster has confirmed that this node left.
-fn unconfirmed_leave_warning(nodes: &[String]) -> String {
+fn unconfirmed_leave_warning(nodes: &[String], program: Program) -> String {
     if nodes.is_empty() {
         return String::new();
     }
     let names: Vec<String> = nodes.iter().map(|name| erlang_atom(name)).collect();
     format!(
         "The former cluster could not be told that this node has left it: no answer from {}.\nThis node goes on trying while it \
-         runs. Until then they list it as stopped; `emqx_ctl cluster force-leave` on one of them ends that.\n",
-        names.join(", ")
+         runs. Until then they list it as stopped; `{} cluster force-leave` on one of them ends that.\n",
+        names.join(", "),
+        program.name()
     )
 }
 
-/// Formats a refusal as 4.4 does: `Failed to join the cluster: {node_down,'emqx@s9.emqx.io'}`.
-fn format_membership_failure(failed: &str, failure: Failure) -> Failure {
-    let Failure::Refused(refused) = failure else { return failure };
-    let cause = match &refused.node {
-        Some(node) => format!("{{{},{}}}", erlang_atom(&refused.error), erlang_atom(node)),
-        None if refused.error == "node_not_in_cluster" => refused.error.clone(),
-        None => {
-            format!(
-                "{{{},\"{}\"}}",
-                erlang_atom(&refused.error),
-                escape_control_characters(&refused.message).replace('"', "\\\"")
-            )
-        }
+/// Formats a refusal as the term of 4.4, such as `{node_down,'emqx@s9.emqx.io'}`.
+fn membership_cause(Refused { error, message, node, .. }: &Refused) -> String {
+    let message = escape_control_characters(message);
+    let term = match node {
+        Some(node) => format!("{{{},{}}}", erlang_atom(error), erlang_atom(node)),
+        None if error == "node_not_in_cluster" => error.clone(),
+        None => format!("{{{},\"{}\"}}", erlang_atom(error), message.replace('"', "\\\"")),
     };
-    let Refused { error, message, node, .. } = refused;
-    let advice = if error == "incompatible_version" || error == "not_invited" {
-        format!("{}.\n", escape_control_characters(&message))
-    } else {
-        String::new()
-    };
-    let text = format!("{failed}: {cause}\n{advice}");
-    Failure::Message(Box::new(FailureMessage { error, message, text, node, details: None }))
-}
-
-/// The answer to a dry run.
-#[derive(Deserialize, Serialize)]
-#[serde(untagged)]
-enum DryRun {
-    Plan(JoinPlan),
-    /// The join is ignored, because the target is the node itself.
-    Ignored(ClusterChange),
+    if ["incompatible_version", "not_invited"].contains(&error.as_str()) { format!("{term}\n{message}.") } else { term }
 }
 
 fn show_join_plan(call: &mut CommandCall<'_>) -> Outcome {
-    let target = json!({"node": call.arg(0), "dry_run": true});
-    let failed = "Failed to join the cluster";
-    let answer: DryRun = call
-        .api
-        .send(Method::POST, "/api/v4/cluster/join", Some(target))
-        .map_err(|failure| format_membership_failure(failed, failure))?;
-    let text = match &answer {
-        DryRun::Ignored(_) => "Ignore.\n".to_owned(),
-        DryRun::Plan(plan) => plan_text(plan),
-    };
-    call.print(&answer, text)
+    let answer: Value = call.send()?;
+    // The join is ignored if the target is the node itself.
+    if answer["result"] == "ignored" {
+        return call.print(&answer, "Ignore.\n");
+    }
+    call.print(&answer, plan_text(&JoinPlan::deserialize(&answer).map_err(Failure::invalid_answer)?))
 }
 
 fn plan_text(plan: &JoinPlan) -> String {
@@ -229,11 +194,7 @@ fn plan_text(plan: &JoinPlan) -> String {
 }
 
 fn run_doctor(call: &mut CommandCall<'_>) -> Outcome {
-    let path = match call.args.first() {
-        Some(node) => format!("/api/v4/cluster/doctor?node={}", percent_encode(node)),
-        None => "/api/v4/cluster/doctor".to_owned(),
-    };
-    let findings: Vec<Finding> = call.api.get(&path)?;
+    let findings: Vec<Finding> = call.send()?;
     let wrong = findings.iter().filter(|finding| finding.result == Verdict::Wrong).count();
     let text = doctor_text(&findings);
     if wrong == 0 {
@@ -246,13 +207,7 @@ fn run_doctor(call: &mut CommandCall<'_>) -> Outcome {
         return call.print(&json!({"checks": findings}), text + verdict);
     }
     let message = format!("{wrong} of {} checks found something wrong.", findings.len());
-    Err(Failure::Message(Box::new(FailureMessage {
-        error: "something_is_wrong".into(),
-        text: format!("{text}{message}\n"),
-        message,
-        node: None,
-        details: Some(("checks", json!(findings))),
-    })))
+    Err(Failure::new("something_is_wrong", message).with_report(text).with_field("checks", json!(findings)))
 }
 
 fn doctor_text(findings: &[Finding]) -> String {
@@ -277,28 +232,8 @@ fn doctor_text(findings: &[Finding]) -> String {
     text
 }
 
-fn show_discovery(call: &mut CommandCall<'_>) -> Outcome {
-    let discovery: Discovery = call.api.get("/api/v4/cluster/discovery")?;
-    print_discovery(call, &discovery)
-}
-
-pub(crate) fn enable_discovery(call: &mut CommandCall<'_>) -> Outcome {
-    set_discovery(call, json!({"enabled": true}))
-}
-
-fn disable_discovery(call: &mut CommandCall<'_>) -> Outcome {
-    set_discovery(call, json!({"enabled": false}))
-}
-
-fn set_discovery(call: &mut CommandCall<'_>, body: Value) -> Outcome {
-    let discovery: Discovery = call
-        .api
-        .send(Method::PUT, "/api/v4/cluster/discovery", Some(body))
-        .map_err(|failure| format_membership_failure("Failed to switch automatic discovery", failure))?;
-    print_discovery(call, &discovery)
-}
-
-fn print_discovery(call: &mut CommandCall<'_>, discovery: &Discovery) -> Outcome {
+fn print_discovery(call: &mut CommandCall<'_>) -> Outcome {
+    let discovery: Discovery = call.send()?;
     let state = if discovery.enabled { "on" } else { "off" };
     let mut text =
         format!("Automatic cluster discovery ({}) is {state}.\n", escape_control_characters(&discovery.strategy));
@@ -313,7 +248,7 @@ fn print_discovery(call: &mut CommandCall<'_>, discovery: &Discovery) -> Outcome
             let _ = writeln!(text, "  {}", escape_control_characters(remark));
         }
     }
-    call.print(discovery, text)
+    call.print(&discovery, text)
 }
 
 #[cfg(test)]

@@ -1,160 +1,218 @@
-//! The definition of an `emqx_ctl` command, and the state of one invocation.
-
-use std::io::{self, Write};
-use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::thread;
-use std::time::Duration;
+//! A command as a row: its words, its request, and how the answer is printed (ADR 0175).
 
 use hyper::Method;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::api_client::ApiClient;
-use super::failure::{Failure, Outcome};
-use super::flockmq::table::{self, Table};
-use super::login_options::LoginOptions;
+use super::call::CommandCall;
+use super::failure::{Outcome, Refused};
+use super::parameter::{Parameter, argument, flag};
+use super::term::escape_control_characters;
 
-/// Interval between two progress messages.
-const REPORT_EVERY: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 2_000 });
-
+/// One command.
+///
+/// In its path and its texts, `{Name}` stands for an argument. In a text, `{name}` is also a field of the answer.
 pub(crate) struct Command {
-    /// The words of the command. Words in angle brackets are arguments. `[Options]` at the end takes all further words.
+    /// For example `traces start <Name> topic <Topic> [Seconds]`. `<Key>...` repeats, and `--csv` is a flag that has to be given.
     pub words: &'static str,
-    /// The description in the usage text. A command with an empty description is not listed there.
+    /// A command without a description is not listed in the help.
     pub description: &'static str,
+    pub options: &'static [Parameter],
+    pub method: Verb,
+    /// Below `/api/v4/`, unless it begins with a slash. Other values go into the query, or into the body of a POST or PUT.
+    pub path: &'static str,
+    /// The path that `flockmq` takes instead, where EMQ X asks only one node.
+    pub cluster_path: Option<&'static str>,
+    pub has_pages: bool,
+    /// A JSON object with the fields of the body that do not depend on the user.
+    pub fields: Option<&'static str>,
+    /// A JSON pointer to the part of the answer that is the result.
+    pub part: &'static str,
+    /// The table, in the form of [`super::table::render`]. `emqx_ctl` prefers the text, if there are both.
+    pub columns: Option<&'static str>,
+    /// The text of the answer, or of each item of a list. Without a text and columns the command prints `ok`.
+    pub text: Option<Text>,
+    /// The text of an empty list.
+    pub empty: &'static str,
+    /// The text of a refusal under `emqx_ctl`, in which `{cause}` is the result of `cause`.
+    pub refusal: &'static str,
+    pub cause: fn(&Refused) -> String,
+    /// The text of the refusal `not_found` under `emqx_ctl`, if it has its own.
+    pub missing: Option<&'static str>,
+    /// The words before a mistake in the options under `emqx_ctl`.
+    pub misuse: &'static str,
     pub run: fn(&mut CommandCall<'_>) -> Outcome,
 }
 
-/// A list of commands. Each row is `"words" => function, "description";`.
-macro_rules! command_table {
-    ($($words:literal => $run:expr, $description:literal;)*) => {
-        &[$($crate::ctl::command::Command { words: $words, description: $description, run: $run }),*]
-    };
+#[derive(Clone, Copy)]
+pub(crate) enum Text {
+    /// Without the last line end.
+    Template(&'static str),
+    Lines(fn(&Value) -> String),
 }
-pub(crate) use command_table;
+
+/// A word of [`Command::words`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Word {
+    Literal(&'static str),
+    Flag(&'static str),
+    Required(&'static str),
+    Optional(&'static str),
+    Repeated(&'static str),
+}
+
+/// Begins a row. It needs a method with a path next.
+pub(crate) const fn command(words: &'static str, description: &'static str) -> Command {
+    Command {
+        words,
+        description,
+        options: &[],
+        method: Verb::Get,
+        path: "",
+        cluster_path: None,
+        has_pages: false,
+        fields: None,
+        part: "",
+        columns: None,
+        text: None,
+        empty: "",
+        refusal: "Error: {cause}",
+        cause: |refused| escape_control_characters(&refused.message),
+        missing: None,
+        misuse: "Invalid options: ",
+        run: |call| call.run_request(),
+    }
+}
 
 impl Command {
-    pub fn first_word(&self) -> &'static str {
+    pub const fn get(self, path: &'static str) -> Command {
+        Command { method: Verb::Get, path, ..self }
+    }
+
+    /// Gets a list of any length, page by page.
+    pub const fn list(self, path: &'static str) -> Command {
+        Command { has_pages: true, ..self.get(path) }
+    }
+
+    pub const fn post(self, path: &'static str) -> Command {
+        Command { method: Verb::Post, path, ..self }
+    }
+
+    pub const fn put(self, path: &'static str) -> Command {
+        Command { method: Verb::Put, path, ..self }
+    }
+
+    pub const fn delete(self, path: &'static str) -> Command {
+        Command { method: Verb::Delete, path, ..self }
+    }
+
+    pub const fn cluster_path(self, path: &'static str) -> Command {
+        Command { cluster_path: Some(path), ..self }
+    }
+
+    pub const fn options(self, options: &'static [Parameter]) -> Command {
+        Command { options, ..self }
+    }
+
+    pub const fn fields(self, json: &'static str) -> Command {
+        Command { fields: Some(json), ..self }
+    }
+
+    pub const fn part(self, part: &'static str) -> Command {
+        Command { part, ..self }
+    }
+
+    pub const fn columns(self, columns: &'static str) -> Command {
+        Command { columns: Some(columns), ..self }
+    }
+
+    pub const fn text(self, template: &'static str) -> Command {
+        Command { text: Some(Text::Template(template)), ..self }
+    }
+
+    pub const fn lines(self, lines: fn(&Value) -> String) -> Command {
+        Command { text: Some(Text::Lines(lines)), ..self }
+    }
+
+    pub const fn empty(self, empty: &'static str) -> Command {
+        Command { empty, ..self }
+    }
+
+    pub const fn refusal(self, refusal: &'static str) -> Command {
+        Command { refusal, ..self }
+    }
+
+    pub const fn cause(self, cause: fn(&Refused) -> String) -> Command {
+        Command { cause, ..self }
+    }
+
+    pub const fn missing(self, text: &'static str) -> Command {
+        Command { missing: Some(text), ..self }
+    }
+
+    pub const fn misuse(self, misuse: &'static str) -> Command {
+        Command { misuse, ..self }
+    }
+
+    /// Gives a command with several steps its own function.
+    pub const fn run(self, run: fn(&mut CommandCall<'_>) -> Outcome) -> Command {
+        Command { run, ..self }
+    }
+
+    /// The first word.
+    pub fn group(&self) -> &'static str {
         self.words.split(' ').next().unwrap_or_default()
     }
 
-    /// Returns the arguments if the command line `words` matches this command.
-    pub fn matches<'a>(&self, words: &[&'a str]) -> Option<Vec<&'a str>> {
-        let mut pattern: Vec<&str> = self.words.split_whitespace().collect();
-        let has_options = pattern.pop_if(|last| *last == "[Options]").is_some();
-        let (words, options) = words.split_at_checked(pattern.len())?;
-        if !has_options && !options.is_empty() {
-            return None;
-        }
-        let mut args = Vec::new();
-        for (expected, word) in pattern.into_iter().zip(words) {
-            match expected.starts_with('<') {
-                // A word with a leading `--` is never a node name or `<Tags>`. A client id may have that prefix.
-                true if ["<Node>", "<Tags>"].contains(&expected) && word.starts_with("--") => return None,
-                true => args.push(*word),
-                false if expected == *word => {}
-                false => return None,
-            }
-        }
-        args.extend(options);
-        Some(args)
-    }
-}
-
-/// One invocation of a command: its arguments, its API client and its output streams.
-pub(crate) struct CommandCall<'a> {
-    /// The arguments: the words that were given for the `<placeholders>` of the command.
-    pub args: Vec<&'a str>,
-    pub login: LoginOptions<'a>,
-    pub api: ApiClient,
-    pub json: bool,
-    /// The fields of the JSON document that `flockmq` shows in place of the text.
-    pub view: Option<&'static str>,
-    pub out: &'a mut dyn Write,
-    pub err: &'a mut dyn Write,
-}
-
-impl CommandCall<'_> {
-    /// The n-th argument. Empty if this form of the command does not have it.
-    pub fn arg(&self, n: usize) -> String {
-        self.args.get(n).copied().unwrap_or_default().to_owned()
-    }
-
-    /// Prints the result: the text, or the document with `--json`.
-    pub fn print<T: Serialize>(&mut self, document: &T, text: impl AsRef<str>) -> Outcome {
-        if self.json {
-            serde_json::to_writer(&mut self.out, document).map_err(io::Error::from)?;
-            self.out.write_all(b"\n")?;
-        } else if let Some(view) = self.view {
-            self.out.write_all(table::render(&serde_json::json!(document), view).as_bytes())?;
-        } else {
-            self.out.write_all(self.api.with_own_name(text.as_ref()).as_bytes())?;
-        }
-        Ok(())
-    }
-
-    /// Sends a POST request that may take up to `limit`. Meanwhile prints the lines of `progress` to standard error.
-    pub fn post_with_progress<T: DeserializeOwned + Send>(
-        &mut self,
-        path: &str,
-        body: Option<Value>,
-        limit: Duration,
-        progress: impl Fn(&mut ApiClient) -> Option<String>,
-    ) -> Result<T, Failure> {
-        let mut job = self.api.with_new_connection();
-        job.set_change_timeout(limit);
-        let (done, answer) = channel();
-        thread::scope(|scope| {
-            scope.spawn(move || drop(done.send((job.send(Method::POST, path, body), job.warnings))));
-            loop {
-                match answer.recv_timeout(REPORT_EVERY) {
-                    Ok((answer, warnings)) => {
-                        self.api.warnings.extend(warnings);
-                        return answer;
-                    }
-                    Err(RecvTimeoutError::Disconnected) => {
-                        return Err(Failure::Broken("the request has failed".into()));
-                    }
-                    Err(RecvTimeoutError::Timeout) => {}
-                }
-                if let Some(line) = progress(&mut self.api) {
-                    // Progress goes to stderr, as it is not part of the command's output. It is written on this thread,
-                    // because this thread may already hold the lock of stderr.
-                    let _ = writeln!(io::stderr(), "{line}");
-                }
+    pub(super) fn pattern(&self) -> impl Iterator<Item = Word> + use<> {
+        self.words.split_whitespace().map(|word| {
+            let name = word.trim_matches(['<', '>', '[', ']', '.']);
+            match word.as_bytes() {
+                [b'<', .., b'.'] => Word::Repeated(name),
+                [b'<', ..] => Word::Required(name),
+                [b'[', ..] => Word::Optional(name),
+                _ => word.strip_prefix("--").map_or(Word::Literal(word), Word::Flag),
             }
         })
     }
 
-    /// Prints a list of any length, page by page as it arrives. `line` formats an item.
-    pub fn print_list<T: DeserializeOwned>(&mut self, path: &str, line: impl Fn(&T) -> String) -> Outcome {
-        if let Some(view) = self.view.filter(|_| !self.json) {
-            let mut table = Table::new(view);
-            self.api.get_pages(path, &mut |item| {
-                table.add(&item);
-                Ok(())
-            })?;
-            return Ok(self.out.write_all(table.finish().as_bytes())?);
+    pub(super) fn parameter(&self, name: &'static str) -> Parameter {
+        self.options.iter().find(|it| it.name == name).copied().unwrap_or(argument(name))
+    }
+
+    pub(super) fn arguments(&self) -> impl Iterator<Item = Parameter> {
+        self.pattern().filter_map(|word| match word {
+            Word::Required(name) | Word::Optional(name) | Word::Repeated(name) => Some(self.parameter(name)),
+            Word::Literal(_) | Word::Flag(_) => None,
+        })
+    }
+
+    /// The options that may be left out. The names of arguments begin with a capital letter.
+    pub(super) fn free_options(&self) -> impl Iterator<Item = Parameter> {
+        self.options.iter().copied().filter(|it| it.name.starts_with(char::is_lowercase))
+    }
+
+    /// The flags among the words.
+    pub(super) fn required_flags(&self) -> impl Iterator<Item = Parameter> {
+        self.pattern().filter_map(|word| if let Word::Flag(name) = word { Some(flag(name, "")) } else { None })
+    }
+}
+
+/// The method of a row. That of `hyper` has a destructor, which a constant function cannot run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verb {
+    Get,
+    Post,
+    Put,
+    Delete,
+}
+
+impl From<Verb> for Method {
+    fn from(verb: Verb) -> Method {
+        match verb {
+            Verb::Get => Method::GET,
+            Verb::Post => Method::POST,
+            Verb::Put => Method::PUT,
+            Verb::Delete => Method::DELETE,
         }
-        let (out, json) = (&mut *self.out, self.json);
-        let mut is_first = true;
-        // Nothing is written before the first page arrives, so that an earlier failure can be printed as a valid JSON
-        // document.
-        self.api.get_pages(path, &mut |item: Value| {
-            if json {
-                out.write_all(if is_first { b"[\n" } else { b",\n" })?;
-                serde_json::to_writer(&mut *out, &item).map_err(io::Error::from)?;
-            } else {
-                let item = T::deserialize(&item).map_err(Failure::invalid_answer)?;
-                out.write_all(line(&item).as_bytes())?;
-            }
-            is_first = false;
-            Ok(())
-        })?;
-        if json {
-            out.write_all(if is_first { b"[]\n" } else { b"\n]\n" })?;
-        }
-        Ok(())
     }
 }

@@ -7,47 +7,74 @@ use platform::format::local_time;
 use serde_json::{Map, Value, json};
 
 use super::api_client::percent_encode;
-use super::command::{Command, CommandCall, command_table};
-use super::failure::{Failure, Outcome, Refused};
-use super::term::escape_control_characters;
+use super::call::CommandCall;
+use super::command::{Command, command};
+use super::failure::{Failure, Outcome};
+use super::parameter::{Parameter, argument, flag};
+use super::term::{items, printable_lines};
 use crate::api::settings::SourcedValue;
 use crate::api::settings::changes::PastChange;
 use crate::api::settings::comparison::{ClusterSettings, ComparedSetting};
 
-pub(super) const COMMANDS: &[Command] = command_table! {
-    "conf show" => show, "Show all settings with their sources";
-    "conf show --cluster" => show_cluster_values, "Show the values that are set for the cluster";
-    "conf show <Prefix>" => show, "Show the settings whose keys begin so";
-    "conf get <Key>" => get, "Print the value that this node uses";
-    "conf diff" => diff, "Show the settings in which nodes differ, or that wait for a restart";
-    "conf set <Key>=<Value> [Options]" => set, "Set one or more values on all nodes; also <Key> <Value>. Option: --dry-run";
-    "conf unset <Key> [Options]" => |call| unset_or_remove(call, "unset"), "Let the files count again for these keys. Option: --dry-run";
-    "conf remove <Name> [Options]" => |call| unset_or_remove(call, "remove"), "Remove listener.TYPE.NAME, zone.NAME or a key on all nodes. Option: --dry-run";
-    "conf reload [Options]" => reload, "Read the files of this node again. Options: --all (nodes), --dry-run";
-    "conf history" => history, "List the changes of the cluster's values, the newest first";
-    "conf undo [Options]" => undo, "Take back the latest change, or that with the given id. Option: --dry-run";
-};
+const DRY_RUN: Parameter = flag("dry-run", "check the change on all nodes, and store nothing");
 
-const PATH: &str = "/api/v4/settings";
+pub(super) const COMMANDS: &[Command] = &[
+    command("conf show", "Show all settings with their sources").get("settings/cluster").run(show),
+    command("conf show --cluster", "Show the values that are set for the cluster")
+        .get("settings/cluster")
+        .run(show_cluster_values),
+    command("conf show <Key>", "Show the settings whose keys begin so").get("settings/cluster").run(show),
+    command("conf get <Key>", "Print the value that this node uses").get("settings/cluster").run(get),
+    command("conf diff", "Show the settings in which nodes differ, or that wait for a restart")
+        .get("settings/cluster")
+        .run(diff),
+    change("conf set <Key=Value>...", "Set one or more values on all nodes").put("settings").run(set),
+    change("conf set <Key> <Value>", "Set one value, which may begin with a hyphen").put("settings").run(set),
+    change("conf unset <Key>...", "Let the files count again for these keys")
+        .options(&[argument("Key").field("unset").read(key), DRY_RUN])
+        .put("settings"),
+    change("conf remove <Name>...", "Remove listener.TYPE.NAME, zone.NAME or a key on all nodes")
+        .options(&[argument("Name").field("remove").read(key), DRY_RUN])
+        .put("settings"),
+    change("conf reload", "Read the files of this node again").post("nodes/self/settings/reload"),
+    change("conf reload --all", "Read the files of all nodes again").post("settings/reload"),
+    command("conf history", "List the changes of the cluster's values, the newest first")
+        .get("settings/history")
+        .run(history),
+    change("conf undo [Id]", "Take back the latest change; the id of another one may follow").post("settings/undo"),
+];
 
-fn usage_error(why: &str) -> Failure {
-    Failure::message("bad_parameter", why, format!("Error: {}\n", escape_control_characters(why)))
+/// Begins the row of a change, whose answer is a report. Its refusal has a line for each problem.
+pub(crate) const fn change(words: &'static str, description: &'static str) -> Command {
+    command(words, description)
+        .options(&[DRY_RUN])
+        .cause(|refused| printable_lines(refused.message.lines()).trim_end().to_owned())
+        .run(|call| call.send().and_then(|report| print_report(call, &report)))
 }
 
-/// Removes an option from the arguments, and returns whether it was there.
-fn take_flag(call: &mut CommandCall<'_>, flag: &str) -> bool {
-    call.args.extract_if(.., |word| *word == flag).count() > 0
+/// Also accepts the name of a listener as the command `listeners` shows it, such as `mqtt:tcp:external`.
+fn key(word: &str) -> Result<Value, String> {
+    Ok(word
+        .strip_prefix("mqtt:")
+        .map_or(word.to_owned(), |rest| format!("listener.{}", rest.replacen(':', ".", 1)))
+        .into())
 }
 
 fn set(call: &mut CommandCall<'_>) -> Outcome {
-    let dry_run = take_flag(call, "--dry-run");
+    let words = items(&call.given["Key=Value"]).chain([&call.given["Key"], &call.given["Value"]]);
     let form = "write KEY VALUE or KEY=VALUE for each setting, with quotes around a value that has blanks";
-    let set = parse_key_value_pairs(&call.args).ok_or_else(|| usage_error(form))?;
+    let set = parse_key_value_pairs(&Vec::from_iter(words.filter_map(Value::as_str)));
+    let set = set.ok_or_else(|| Failure::new("bad_parameter", form))?;
     // Refuse empty values: an unset shell variable must not remove a setting.
     if set.values().any(|value| value == "") {
-        return Err(usage_error("a value is empty; `conf unset` and `conf remove` take a value away"));
+        return Err(Failure::new(
+            "bad_parameter",
+            "a value is empty; `conf unset` and `conf remove` take a value away",
+        ));
     }
-    send_and_print_report(call, Method::PUT, PATH, json!({"set": set, "dry_run": dry_run}))
+    let body = json!({"set": set, "dry_run": call.flag("dry-run")});
+    let report = call.api.send(Method::PUT, &call.request()?.0, Some(body))?;
+    print_report(call, &report)
 }
 
 /// Parses `KEY=VALUE` pairs, or one `KEY VALUE`. Several `KEY VALUE` are refused: half a password could become a key.
@@ -67,46 +94,10 @@ fn parse_key_value_pairs(mut words: &[&str]) -> Option<Map<String, Value>> {
     }
 }
 
-fn unset_or_remove(call: &mut CommandCall<'_>, field: &str) -> Outcome {
-    let dry_run = take_flag(call, "--dry-run");
-    // Also accept a listener name as `emqx_ctl listeners` shows it, such as `mqtt:tcp:external`.
-    let key = |word: &&str| {
-        word.strip_prefix("mqtt:").map_or((*word).to_owned(), |rest| format!("listener.{}", rest.replacen(':', ".", 1)))
-    };
-    let names: Vec<String> = call.args.iter().map(key).collect();
-    send_and_print_report(call, Method::PUT, PATH, json!({field: names, "dry_run": dry_run}))
-}
-
-fn reload(call: &mut CommandCall<'_>) -> Outcome {
-    let dry_run = take_flag(call, "--dry-run");
-    let scope = if take_flag(call, "--all") { "" } else { "nodes/self/" };
-    if !call.args.is_empty() {
-        return Err(usage_error("the options are --all and --dry-run"));
-    }
-    send_and_print_report(call, Method::POST, &format!("/api/v4/{scope}settings/reload"), json!({"dry_run": dry_run}))
-}
-
-fn undo(call: &mut CommandCall<'_>) -> Outcome {
-    let dry_run = take_flag(call, "--dry-run");
-    if call.args.len() > 1 {
-        return Err(usage_error("name one change; the only option is --dry-run"));
-    }
-    let body = json!({"id": call.args.first(), "dry_run": dry_run});
-    send_and_print_report(call, Method::POST, &format!("{PATH}/undo"), body)
-}
-
-pub(crate) fn send_and_print_report(call: &mut CommandCall<'_>, method: Method, path: &str, body: Value) -> Outcome {
-    let report: Report = call.api.send(method, path, Some(body)).map_err(|failure| match failure {
-        Failure::Refused(Refused { error, message, .. }) => Failure::message(
-            &error,
-            &message,
-            format!("Error: {}", printable_lines(message.lines().map(str::to_owned))),
-        ),
-        other => other,
-    })?;
+fn print_report(call: &mut CommandCall<'_>, report: &Report) -> Outcome {
     // The report itself names the nodes that did not answer, so suppress the general warning.
     call.api.silent.clear();
-    let Report { id, dry_run, changes, needs_restart, warnings, nodes, away } = &report;
+    let Report { id, dry_run, changes, needs_restart, warnings, nodes, away } = report;
     let mut lines: Vec<String> = changes.iter().map(|change| change_line(change, nodes)).collect();
     lines.extend(warnings.iter().map(|line| format!("WARNING: {line}")));
     if !needs_restart.is_empty() {
@@ -118,12 +109,12 @@ pub(crate) fn send_and_print_report(call: &mut CommandCall<'_>, method: Method, 
     }
     let nodes = nodes.join(", ");
     lines.push(match id {
-        Some(id) => format!("Changed on {nodes}. To take it back: {} conf undo {id}", call.api.own_name()),
+        Some(id) => format!("Changed on {nodes}. To take it back: {} conf undo {id}", call.program.name()),
         None if *dry_run => format!("Dry run: valid on {nodes}. Nothing has changed."),
         None if changes.is_empty() => "Nothing to change.".to_owned(),
         None => format!("Reloaded on {nodes}."),
     });
-    call.print(&report, printable_lines(lines))
+    call.print(report, printable_lines(lines))
 }
 
 fn change_line(change: &ChangedSetting, all_nodes: &[String]) -> String {
@@ -147,7 +138,7 @@ fn change_line(change: &ChangedSetting, all_nodes: &[String]) -> String {
 }
 
 fn history(call: &mut CommandCall<'_>) -> Outcome {
-    let all: Vec<PastChange> = call.api.get(&format!("{PATH}/history"))?;
+    let all: Vec<PastChange> = call.send()?;
     let mut lines = Vec::new();
     for PastChange { id, at, node, account, undoes, is_undone, changes } in &all {
         let undoes = undoes.as_ref().map(|id| format!(", undoes {id}")).unwrap_or_default();
@@ -162,18 +153,18 @@ fn history(call: &mut CommandCall<'_>) -> Outcome {
 
 /// Returns the settings whose keys begin with the argument.
 fn fetch_settings(call: &mut CommandCall<'_>) -> Result<ClusterSettings, Failure> {
-    call.api.get(&format!("{PATH}/cluster?prefix={}", percent_encode(&call.arg(0))))
+    call.api.get(&format!("/api/v4/settings/cluster?prefix={}", percent_encode(&call.arg("Key"))))
 }
 
 fn not_found(key: &str) -> Failure {
     let why = if is_key(key) { unknown_key_message(key) } else { "no key begins so".to_owned() };
-    Failure::message("not_found", &why, format!("Error: {why}\n"))
+    Failure::new("not_found", why)
 }
 
 fn show(call: &mut CommandCall<'_>) -> Outcome {
     let all = fetch_settings(call)?.settings;
     if all.is_empty() {
-        return Err(not_found(&call.arg(0)));
+        return Err(not_found(&call.arg("Key")));
     }
     call.print(&all, printable_lines(all.iter().flat_map(setting_lines)))
 }
@@ -188,7 +179,7 @@ fn diff(call: &mut CommandCall<'_>) -> Outcome {
     call.print(&all, printable_lines(all.iter().flat_map(setting_lines).chain(none)))
 }
 
-pub(crate) fn show_cluster_values(call: &mut CommandCall<'_>) -> Outcome {
+fn show_cluster_values(call: &mut CommandCall<'_>) -> Outcome {
     let all = fetch_settings(call)?.values;
     call.print(
         &all,
@@ -197,7 +188,7 @@ pub(crate) fn show_cluster_values(call: &mut CommandCall<'_>) -> Outcome {
 }
 
 fn get(call: &mut CommandCall<'_>) -> Outcome {
-    let key = call.arg(0);
+    let key = call.arg("Key");
     let found =
         fetch_settings(call)?.settings.into_iter().find(|it| it.setting.name == key).ok_or_else(|| not_found(&key))?;
     call.print(&found, printable_lines(found.setting.value.clone()))
@@ -228,8 +219,4 @@ fn display_value(value: &Option<String>) -> &str {
         Some("") => "(removed)",
         Some(text) => text,
     }
-}
-
-fn printable_lines(lines: impl IntoIterator<Item = String>) -> String {
-    lines.into_iter().map(|line| escape_control_characters(&line) + "\n").collect()
 }

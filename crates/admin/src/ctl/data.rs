@@ -7,10 +7,10 @@ use management::transfer::import::Imported;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::api_client::percent_encode;
-use super::command::{Command, CommandCall, command_table};
-use super::failure::{Failure, Outcome};
-use super::options::{self, Parameter};
+use super::call::CommandCall;
+use super::command::{Command, command};
+use super::failure::{Failure, Outcome, invalid_options};
+use super::parameter::{flag, option};
 use super::term::escape_control_characters;
 use crate::api::data::ExportFile;
 
@@ -21,69 +21,67 @@ pub(crate) const JOB_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 pub(super) const NOT_EXPORTED: &str = "Not in an export: sessions and their queues, the messages of streams and declared queues, delayed \
     messages, the buffers and dead letters of rules, and the files in etc.\n";
 
-pub(super) const COMMANDS: &[Command] = command_table! {
-    "data export" => |call| export(call, "export?retained=true"), "Export users, acls, bans, accounts, rules and retained messages to a file";
-    "data export --retained" => |call| export(call, "export?retained=true"), "";
-    "data export --tenant <Name>" => |call| export(call, &format!("tenants/{}/export", percent_encode(&call.arg(0)))), "Export one tenant with its retained messages";
-    "data import <File> [Options]" => import, "Import an export of this broker or of EMQ X 4, or a directory that a join has set aside. --env JSON replaces keys of the file, --tenant NAME takes only that tenant, --restore-deleted also takes deleted tenants";
-};
+const EXPORT: Command =
+    command("data export", "Export users, acls, bans, accounts, rules and retained messages to a file")
+        .post("data/export?retained=true")
+        .columns("node filename size")
+        .refusal("The emqx data export failed due to {cause}.")
+        .run(export);
 
-fn export(call: &mut CommandCall<'_>, path: &str) -> Outcome {
-    let failed = |failure| match failure {
-        Failure::Refused(refused) => {
-            let text = format!("The emqx data export failed due to {}.\n", escape_control_characters(&refused.message));
-            Failure::message(&refused.error, &refused.message, text)
-        }
-        other => other,
-    };
-    let file: ExportFile = run_job_with_progress(call, &format!("/api/v4/data/{path}"), None).map_err(failed)?;
+pub(crate) const IMPORT: Command = command(
+    "data import <File>",
+    "Import an export of this broker or of EMQ X 4, or a directory that a join has set aside",
+)
+.options(&[
+    option("env", "JSON", "replace these keys of the file"),
+    option("tenant", "NAME", "take only this tenant").not_empty(),
+    flag("restore-deleted", "also take tenants that were deleted"),
+])
+.post("data/import")
+.refusal("The emqx data import failed: {cause}")
+.missing("The emqx data import failed: not_found while reading {File}.");
+
+pub(super) const COMMANDS: &[Command] = &[
+    EXPORT,
+    Command { words: "data export --retained", description: "", ..EXPORT },
+    Command {
+        words: "data export --tenant <Name>",
+        description: "Export one tenant with its retained messages",
+        ..EXPORT
+    }
+    .post("data/tenants/{Name}/export"),
+    IMPORT.run(|call| import(call, "The emqx data has been imported successfully.")),
+];
+
+fn export(call: &mut CommandCall<'_>) -> Outcome {
+    let file: ExportFile = run_job_with_progress(call, &call.request()?.0, None)?;
     let path = call.api.data_dir().join("backup").join(&file.filename);
-    let text = format!("The emqx data has been successfully exported to {}.\n", path.display());
-    call.print(&file, text)?;
+    call.print(&file, format!("The emqx data has been successfully exported to {}.\n", path.display()))?;
     Ok(call.err.write_all(if call.json { "" } else { NOT_EXPORTED }.as_bytes())?)
 }
 
-fn import(call: &mut CommandCall<'_>) -> Outcome {
-    import_and_say(call, "The emqx data has been imported successfully.")
-}
-
-/// Imports the file of the first argument, and prints `success` and the skipped entries.
-pub(crate) fn import_and_say(call: &mut CommandCall<'_>, success: &str) -> Outcome {
-    let file = call.arg(0);
+/// Imports a file, and prints `success` and the skipped entries.
+pub(crate) fn import(call: &mut CommandCall<'_>, success: &str) -> Outcome {
+    let file = call.arg("File");
     let mut body = json!({"filename": file, "path": std::path::absolute(&file).unwrap_or_default()});
     if call.api.is_remote() && std::path::Path::new(&file).is_file() {
-        let unreadable = |why| Failure::message("import_failed", &format!("{file} cannot be read: {why}"), "");
+        let unreadable = |why| Failure::new("import_failed", format!("{file} cannot be read: {why}"));
         body = json!({"file": config::text_file::read(file.as_ref(), None).map_err(unreadable)?});
     }
-    let (flags, words): (Vec<_>, Vec<_>) =
-        call.args[1..].iter().copied().partition(|word| *word == "--restore-deleted");
-    let given = options::parse(&words, &[], &[Parameter::long("env", "--env"), Parameter::long("tenant", "--tenant")])?;
-    let tenant = given["tenant"].as_str().map(|name| format!("tenants/{}/", percent_encode(name))).unwrap_or_default();
-    if !flags.is_empty() {
+    if call.flag("restore-deleted") {
         body["restore_deleted"] = true.into();
     }
-    if let Some(env) = given["env"].as_str() {
+    if let Some(env) = call.value("env") {
         if body["file"].is_string() {
-            return Err(options::invalid_options("--env works only with a file that the node has"));
+            return Err(invalid_options("--env works only with a file that the node has"));
         }
-        body["env"] = serde_json::from_str::<serde_json::Map<_, _>>(env).map(Value::Object).map_err(|why| {
+        body["env"] = serde_json::from_str::<serde_json::Map<_, _>>(&env).map(Value::Object).map_err(|why| {
             let text = format!("The emqx data import failed: --env is not a JSON object: {why}\n");
-            Failure::message("bad_parameter", "--env is not a JSON object", text)
+            Failure::new("bad_parameter", "--env is not a JSON object").with_text(text)
         })?;
     }
-    let failed = |failure| match failure {
-        Failure::Refused(refused) => {
-            let reason = match refused.error.as_str() {
-                "not_found" => format!("not_found while reading {}.", escape_control_characters(&file)),
-                _ => escape_control_characters(&refused.message),
-            };
-            let text = format!("The emqx data import failed: {reason}\n");
-            Failure::message(&refused.error, &refused.message, text)
-        }
-        other => other,
-    };
-    let done: Imported =
-        run_job_with_progress(call, &format!("/api/v4/data/{tenant}import"), Some(body)).map_err(failed)?;
+    let path = if call.value("tenant").is_some() { "data/tenants/{tenant}/import" } else { call.command.path };
+    let done: Imported = run_job_with_progress(call, &call.request_to(path)?.0, Some(body))?;
     let mut text = format!("{success}\n");
     for (kind, names) in &done.skipped {
         text += &format!("Not imported: {kind}: {}\n", escape_control_characters(&names.join(", ")));

@@ -3,103 +3,106 @@
 use std::time::Duration;
 
 use hyper::Method;
-use management::draining::options::OptionFields;
 use management::draining::progress::{Progress, Stats};
 use serde_json::{Value, json};
 
 use super::api_client::percent_encode;
-use super::command::{Command, CommandCall, command_table};
+use super::call::CommandCall;
+use super::command::{Command, command};
 use super::failure::{Failure, Outcome, Refused};
+use super::parameter::{Parameter, option};
 use super::term::{atom_list, erlang_atom, escape_control_characters};
 use crate::api::alarms::AlarmJson;
 use crate::api::coordinator::{ALREADY_STARTED, FAILED, NOT_STARTED};
 use crate::api::draining::{EvictionStatus, GlobalStatus, Status};
 
-pub(super) const COMMANDS: &[Command] = command_table! {
-    "rebalance start --evacuation [Options]" => start_evacuation, "Move all clients and sessions of this node to others. Options: --wait-health-check Secs, --conn-evict-rate PerSec, --wait-takeover Secs, --sess-evict-rate PerSec, --redirect-to \"Host:Port ...\", --migrate-to \"Node ...\"";
-    "rebalance start [Options]" => start, "Move clients from fuller nodes to emptier ones. Options: the same waits and rates, --nodes \"Node ...\", --abs-conn-threshold Count, --rel-conn-threshold Factor, --abs-sess-threshold Count, --rel-sess-threshold Factor";
-    "rebalance wait" => wait, "Show the progress until this node is empty, or the rebalance has ended";
-    "rebalance node-status" => node_status, "Show the progress of this node";
-    "rebalance node-status <Node>" => node_status, "Show the progress of a node";
-    "rebalance status" => status, "Show all evacuations and rebalances of the cluster";
-    "rebalance stop" => stop, "Stop the evacuation or rebalance of this node";
-    "eviction status" => eviction_status, "Show whether this node gives clients away";
-};
+const WAIT_HEALTH_CHECK: Parameter =
+    option("wait-health-check", "SECS", "time for the load balancer to take the node out");
+const CONN_EVICT_RATE: Parameter = option("conn-evict-rate", "PER_SEC", "clients that are disconnected in a second");
+const WAIT_TAKEOVER: Parameter = option("wait-takeover", "SECS", "time for the clients to connect to other nodes");
+const SESS_EVICT_RATE: Parameter =
+    option("sess-evict-rate", "PER_SEC", "sessions without a client that move in a second");
+
+pub(super) const COMMANDS: &[Command] = &[
+    start("rebalance start --evacuation", "Move all clients and sessions of this node to others")
+        .options(&[
+            WAIT_HEALTH_CHECK,
+            CONN_EVICT_RATE,
+            WAIT_TAKEOVER,
+            SESS_EVICT_RATE,
+            option("redirect-to", "\"HOST:PORT ...\"", "the Server Reference for clients of MQTT 5"),
+            option("migrate-to", "\"NODE ...\"", "the nodes that get the sessions"),
+        ])
+        .post("load_rebalance/self/evacuation/start")
+        .text("Rebalance(evacuation) started"),
+    start("rebalance start", "Move clients from fuller nodes to emptier ones")
+        .options(&[
+            WAIT_HEALTH_CHECK,
+            CONN_EVICT_RATE,
+            WAIT_TAKEOVER,
+            SESS_EVICT_RATE,
+            option("nodes", "\"NODE ...\"", "the nodes that take part"),
+            option("abs-conn-threshold", "COUNT", "a difference of so many clients is balanced"),
+            option("rel-conn-threshold", "FACTOR", "a difference by this factor is balanced"),
+            option("abs-sess-threshold", "COUNT", "the same for sessions without a client"),
+            option("rel-sess-threshold", "FACTOR", "the same for sessions without a client"),
+        ])
+        .post("load_rebalance/self/start")
+        .text("Rebalance started"),
+    command("rebalance wait", "Show the progress until this node is empty, or the rebalance has ended").run(wait),
+    command("rebalance node-status", "Show the progress of this node")
+        .get("load_rebalance/self/status")
+        .columns("*")
+        .run(node_status),
+    command("rebalance node-status <Node>", "Show the progress of a node")
+        .get("load_rebalance/{Node}/status")
+        .columns("*")
+        .run(node_status),
+    command("rebalance status", "Show all evacuations and rebalances of the cluster").columns("*").run(status),
+    command("rebalance stop", "Stop the evacuation or rebalance of this node")
+        .post("load_rebalance/self/stop")
+        .run(stop),
+    command("eviction status", "Show whether this node gives clients away").columns("*").run(eviction_status),
+];
 
 const PATH: &str = "/api/v4/load_rebalance";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-fn start(call: &mut CommandCall<'_>) -> Outcome {
-    if call.args.contains(&"--evacuation") {
-        return start_evacuation(call);
-    }
-    let fields = parse_option_fields(&call.args)?;
-    post(call, "start", Some(fields), "Rebalance started\n").map_err(with_option_name)
+const fn start(words: &'static str, description: &'static str) -> Command {
+    command(words, description)
+        .refusal("Rebalance start error: {cause}")
+        .misuse("Rebalance start error: ")
+        .run(request_start)
 }
 
-fn start_evacuation(call: &mut CommandCall<'_>) -> Outcome {
-    call.args.retain(|word| *word != "--evacuation");
-    let fields = parse_option_fields(&call.args)?;
-    post(call, "evacuation/start", Some(fields), "Rebalance(evacuation) started\n").map_err(|failure| match failure {
-        Failure::Refused(refused) if refused.error == ALREADY_STARTED => {
-            failure_with_text(ALREADY_STARTED, "Rebalance is already enabled")
+fn request_start(call: &mut CommandCall<'_>) -> Outcome {
+    match call.send::<Value>() {
+        Ok(_) => call.show(&json!({"result": "ok"})),
+        Err(Failure::Refused(it)) if it.error == ALREADY_STARTED && call.flag("evacuation") => {
+            Err(Failure::bare(ALREADY_STARTED, "Rebalance is already enabled"))
         }
-        other => with_option_name(other),
-    })
+        Err(Failure::Refused(it)) => {
+            // The node names the field of the request, and the user knows the option.
+            let named = it.message.strip_prefix("invalid ").and_then(|rest| rest.split_once(':'));
+            let message = named.map(|(field, why)| format!("invalid --{}:{why}", field.replace('_', "-")));
+            Err(Failure::Refused(Refused { message: message.unwrap_or(it.message), ..it }))
+        }
+        Err(other) => Err(other),
+    }
 }
 
 fn stop(call: &mut CommandCall<'_>) -> Outcome {
     for (path, text) in [("evacuation/stop", "Rebalance(evacuation) stopped\n"), ("stop", "Rebalance stopped\n")] {
-        match post(call, path, None, text) {
+        match call.api.send::<Value>(Method::POST, &format!("{PATH}/self/{path}"), None) {
             Err(Failure::Refused(refused)) if refused.error == NOT_STARTED => {}
-            outcome => return outcome,
+            answer => return answer.and_then(|_| call.print(&json!({"result": "ok"}), text)),
         }
     }
-    Err(failure_with_text(NOT_STARTED, "Rebalance is already disabled"))
-}
-
-fn post(call: &mut CommandCall<'_>, path: &str, body: Option<OptionFields>, text: &str) -> Outcome {
-    call.api.send::<Value>(Method::POST, &format!("{PATH}/self/{path}"), body.map(Value::Object))?;
-    call.print(&json!({"result": "ok"}), text)
-}
-
-/// Turns `--a-b VALUE` and `--a-b=VALUE` into the field `a_b`. The node checks the names and values.
-fn parse_option_fields(words: &[&str]) -> Result<OptionFields, Failure> {
-    let invalid = |why: String| start_error("bad_parameter", &why);
-    let (mut words, mut fields) = (words.iter().copied(), OptionFields::new());
-    while let Some(word) = words.next() {
-        let option = word.strip_prefix("--");
-        let option = option.ok_or_else(|| invalid(format!("{word} is no option; a list with spaces needs quotes")))?;
-        let with_next = || Some((option, words.next().filter(|value| !value.starts_with("--"))?));
-        let pair = option.split_once('=').or_else(with_next);
-        let (name, value) = pair.ok_or_else(|| invalid(format!("{word} is unknown, or needs a value")))?;
-        if fields.insert(name.replace('-', "_"), value.into()).is_some() {
-            return Err(invalid(format!("--{name} is given twice")));
-        }
-    }
-    Ok(fields)
-}
-
-/// Rewrites an API error so that it names the command line option in place of the JSON field.
-fn with_option_name(failure: Failure) -> Failure {
-    let Failure::Refused(Refused { error, message, .. }) = failure else { return failure };
-    match message.strip_prefix("invalid ").and_then(|rest| rest.split_once(':')) {
-        Some((field, why)) => start_error(&error, &format!("invalid --{}:{why}", field.replace('_', "-"))),
-        None => start_error(&error, &message),
-    }
-}
-
-fn start_error(error: &str, message: &str) -> Failure {
-    Failure::message(error, message, format!("Rebalance start error: {}\n", escape_control_characters(message)))
-}
-
-fn failure_with_text(error: &str, message: &str) -> Failure {
-    Failure::message(error, message, format!("{}\n", escape_control_characters(message)))
+    Err(Failure::bare(NOT_STARTED, "Rebalance is already disabled"))
 }
 
 fn node_status(call: &mut CommandCall<'_>) -> Outcome {
-    let node = percent_encode(call.args.first().unwrap_or(&"self"));
-    let status = call.api.get_without_envelope(&format!("{PATH}/{node}/status"))?;
+    let status = call.api.get_without_envelope(&call.request()?.0)?;
     match &status {
         Status::Disabled => call.print(&status, "Rebalance disabled\n"),
         Status::Enabled { process, progress } => {
@@ -164,7 +167,7 @@ fn wait(call: &mut CommandCall<'_>) -> Outcome {
         return wait_for_evacuation(call);
     }
     let coordinator = fetch_global_status(call)?.rebalances.pop().and_then(|progress| progress.node);
-    wait_for_rebalance(call, &coordinator.ok_or_else(|| failure_with_text(NOT_STARTED, "Rebalance disabled"))?)
+    wait_for_rebalance(call, &coordinator.ok_or_else(|| Failure::bare(NOT_STARTED, "Rebalance disabled"))?)
 }
 
 fn fetch_local_evacuation(call: &mut CommandCall<'_>) -> Result<Option<Progress>, Failure> {
@@ -182,13 +185,14 @@ fn wait_for_evacuation(call: &mut CommandCall<'_>) -> Outcome {
                 return call.print(&progress, "The node is empty\n");
             }
             ("prohibiting", Stats { unmoved_sessions: count @ 1.., .. }) => {
-                let message = format!("{count} sessions could not move; `emqx_ctl alarms list` has the cause");
-                return Err(failure_with_text("sessions_not_moved", &message));
+                let message =
+                    format!("{count} sessions could not move; `{} alarms list` has the cause", call.program.name());
+                return Err(Failure::bare("sessions_not_moved", &message));
             }
             _ => print_progress_and_sleep(call, &progress, &mut shown)?,
         }
     }
-    Err(failure_with_text("stopped", "The evacuation was stopped"))
+    Err(Failure::bare("stopped", "The evacuation was stopped"))
 }
 
 fn wait_for_rebalance(call: &mut CommandCall<'_>, coordinator: &str) -> Outcome {
@@ -200,7 +204,7 @@ fn wait_for_rebalance(call: &mut CommandCall<'_>, coordinator: &str) -> Outcome 
     let alarms: Vec<AlarmJson> =
         call.api.get(&format!("/api/v4/nodes/{}/alarms/activated", percent_encode(coordinator)))?;
     match alarms.iter().find(|alarm| alarm.name == FAILED) {
-        Some(alarm) => Err(failure_with_text(FAILED, &alarm.message)),
+        Some(alarm) => Err(Failure::bare(FAILED, &alarm.message)),
         None => call.print(&json!({"result": "ok"}), "The rebalance has ended\n"),
     }
 }

@@ -7,23 +7,34 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use hyper::Method;
 use node::status::{QueueStatus, ReplicaStatus, Role};
 use platform::format::{size, uptime};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::command::{Command, CommandCall, command_table};
+use super::call::CommandCall;
+use super::command::{Command, command};
 use super::failure::{Failure, Outcome};
 use super::term::escape_control_characters;
-use crate::api::durable::{Adoption, Founding, NodeDurable};
+use crate::api::durable::{Adoption, NodeDurable};
 
-pub(super) const COMMANDS: &[Command] = command_table! {
-    "durable status" => status, "Show the sessions on the disk of each node, their leader and quorum";
-    "durable adopt" => replicate_sessions_now, "Replicate all persistent sessions now, before the restarts that switch to quorum";
-    "durable found" => bootstrap_raft_group, "Begin the replicated sessions of a new cluster although seeds are silent";
-    "durable divide" => |call| division::divide(call, division::Consent::Ask), "Divide the replicated sessions into twelve groups, so that more nodes carry more. It asks first";
-    "durable divide --yes" => |call| division::divide(call, division::Consent::Given), "The same without the question";
-};
+pub(super) const COMMANDS: &[Command] = &[
+    command("durable status", "Show the sessions on the disk of each node, their leader and quorum")
+        .get("durable_sessions")
+        .run(status),
+    command("durable adopt", "Replicate all persistent sessions now, before the restarts that switch to quorum")
+        .post("durable_sessions/adopt")
+        .run(replicate_sessions_now),
+    command("durable found", "Begin the replicated sessions of a new cluster although seeds are silent")
+        .post("durable_sessions/found")
+        .lines(founding_line),
+    command(
+        "durable divide",
+        "Divide the replicated sessions into twelve groups, so that more nodes carry more. Without --yes it asks first",
+    )
+    .post("durable_sessions/divide")
+    .refusal("Nothing has been changed: {cause}")
+    .run(division::divide),
+];
 
 /// Polling interval of `durable adopt`, and the time without progress after which the command fails.
 const ADOPT_PAUSE: Duration = Duration::from_millis(250);
@@ -69,7 +80,7 @@ fn queues_of_all(nodes: &[NodeDurable]) -> ReplicaStatus {
 fn replicate_sessions_now(call: &mut CommandCall<'_>) -> Outcome {
     let (mut fewest, mut progress_at) = (u64::MAX, Instant::now());
     loop {
-        let state: Adoption = call.api.send(Method::POST, "/api/v4/durable_sessions/adopt", None)?;
+        let state: Adoption = call.send()?;
         let fault = match &state {
             Adoption { silent, .. } if !silent.is_empty() => format!(
                 "Start, upgrade or remove {}, and try again: the sessions of these nodes are not replicated.",
@@ -89,23 +100,23 @@ fn replicate_sessions_now(call: &mut CommandCall<'_>) -> Outcome {
                 std::thread::sleep(ADOPT_PAUSE);
                 continue;
             }
-            Adoption { has_quorum: false, .. } => "The nodes have no quorum: see `emqx_ctl durable status`.".into(),
+            Adoption { has_quorum: false, .. } => {
+                format!("The nodes have no quorum: see `{} durable status`.", call.program.name())
+            }
             Adoption { left, .. } => format!(
                 "Not replicated: {}. A session moves only if its unacknowledged messages and its largest queued one have at most 12 MB.",
                 count_with_noun(*left, "session")
             ),
         };
-        return Err(Failure::message("not_adopted", &fault, format!("{fault}\n")));
+        return Err(Failure::new("not_adopted", fault));
     }
 }
 
-fn bootstrap_raft_group(call: &mut CommandCall<'_>) -> Outcome {
-    let answer: Founding = call.api.send(Method::POST, "/api/v4/durable_sessions/found", None)?;
-    let text = match answer.founded {
-        true => "This node begins the replicated sessions of a new cluster.\n",
-        false => "Ignore. This node does not wait for its seeds.\n",
-    };
-    call.print(&answer, text)
+fn founding_line(answer: &Value) -> String {
+    match answer["founded"] == true {
+        true => "This node begins the replicated sessions of a new cluster.\n".to_owned(),
+        false => "Ignore. This node does not wait for its seeds.\n".to_owned(),
+    }
 }
 
 /// Returns a data loss warning for `cluster force-leave` if the replicated sessions have no quorum.
@@ -118,7 +129,7 @@ pub(super) fn force_leave_loss_warning(call: &mut CommandCall<'_>) -> Option<Str
     let unheard =
         lacking.iter().flat_map(|group| &group.unheard).chain(undivided.iter().flat_map(|best| &best.unheard));
     let unheard = Some(BTreeSet::from_iter(unheard.map(String::as_str))).filter(|unheard| !unheard.is_empty())?;
-    let others: Vec<&str> = unheard.into_iter().filter(|node| *node != call.arg(0)).collect();
+    let others: Vec<&str> = unheard.into_iter().filter(|node| *node != call.arg("Node")).collect();
     let subject =
         if lacking.is_empty() { String::new() } else { format!(" of the groups {}", groups::numbers(&lacking)) };
     let next = match others.join(", ") {

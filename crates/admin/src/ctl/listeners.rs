@@ -1,115 +1,70 @@
 //! Commands about listeners and their certificates: `listeners`, `pem_cache`.
 
-use std::fmt::Write;
-
 use hyper::Method;
+use serde_json::Value;
 
 use super::api_client::percent_encode;
-use super::command::{Command, CommandCall, command_table};
-use super::failure::{Failure, Outcome, Refused};
-use super::term::{erlang_atom, escape_control_characters};
-use crate::api::listeners::ListenerJson;
-use crate::rest::answer::Done;
+use super::call::CommandCall;
+use super::command::{Command, command};
+use super::failure::{Failure, Outcome};
+use super::term::{erlang_atom, fill, pairs};
 
-pub(super) const COMMANDS: &[Command] = command_table! {
-    "listeners" => list, "List listeners";
-    "listeners start <Identifier>" => start, "Start a listener that was stopped";
-    "listeners stop <Identifier>" => stop, "Stop a listener; its clients stay";
-    "listeners restart <Identifier>" => restart, "Restart a listener; its clients stay";
-    "listeners stop <Protocol> <Port>" => stop_by_address, "";
-    "pem_cache clean all" => reload_certificates, "Clears x509 certificate cache on all nodes";
-    "pem_cache clean node <Node>" => reload_certificates_of_node, "Clears x509 certificate cache on given node";
-};
+pub(crate) const LIST: Command = command("listeners", "List listeners")
+    .get("nodes/self/listeners")
+    .columns("identifier listen_on running current_conns max_conns");
+pub(crate) const START: Command = command("listeners start <Identifier>", "Start a listener that was stopped")
+    .put("nodes/self/listeners/{Identifier}/start");
+pub(crate) const STOP: Command = command("listeners stop <Identifier>", "Stop a listener; its clients stay")
+    .put("nodes/self/listeners/{Identifier}/stop");
+pub(crate) const RESTART: Command = command("listeners restart <Identifier>", "Restart a listener; its clients stay")
+    .put("nodes/self/listeners/{Identifier}/restart");
 
-fn list(call: &mut CommandCall<'_>) -> Outcome {
-    let listeners: Vec<ListenerJson> = call.api.get("/api/v4/nodes/self/listeners")?;
-    let mut text = String::new();
-    for listener in &listeners {
-        let shutdown_count: Vec<String> = listener
-            .shutdown_count
-            .iter()
-            .map(|(reason, count)| format!("{{{},{count}}}", erlang_atom(reason)))
-            .collect();
-        let _ = writeln!(text, "{}", listener.identifier);
-        for (key, value) in [
-            ("listen_on", listener.listen_on.clone()),
-            ("acceptors", listener.acceptors.to_string()),
-            ("max_conns", listener.max_conns.to_string()),
-            ("current_conn", listener.current_conns.to_string()),
-            ("shutdown_count", format!("[{}]", shutdown_count.join(","))),
-        ] {
-            let _ = writeln!(text, "  {key:<16}: {value}");
-        }
-        // EMQ X 4.4 lists only running listeners and has no `running` line, so only stopped listeners get that line.
-        if !listener.running {
-            let _ = writeln!(text, "  {:<16}: false", "running");
-        }
-    }
-    call.print(&listeners, text)
+pub(super) const COMMANDS: &[Command] = &[
+    LIST.lines(listener_lines),
+    START.text("Start {identifier} listener on {listen_on} successfully.").refusal("{cause}"),
+    STOP.text("Stop {identifier} listener on {listen_on} successfully.").refusal("{cause}"),
+    RESTART.text("Restarted {identifier} listener successfully.").refusal("{cause}"),
+    Command { words: "listeners stop <Protocol> <Port>", description: "", ..STOP }
+        .text("Stop {Protocol} listener on {listen_on} successfully.")
+        .refusal("{cause}")
+        .run(stop_by_address),
+    clean("pem_cache clean all", "Clears x509 certificate cache on all nodes").delete("pem-cache"),
+    clean("pem_cache clean node <Node>", "Clears x509 certificate cache on given node")
+        .delete("nodes/{Node}/pem-cache"),
+];
+
+const fn clean(words: &'static str, description: &'static str) -> Command {
+    command(words, description).text("PEM cache clean OK").refusal("PEM cache clean FAILED\n{cause}")
 }
 
-/// Requests a change of a listener. As in 4.4, an error message is printed without a prefix.
-fn change(call: &mut CommandCall<'_>, identifier: &str, verb: &str) -> Result<ListenerJson, Failure> {
-    let path = format!("/api/v4/nodes/self/listeners/{}/{verb}", percent_encode(identifier));
-    call.api.send(Method::PUT, &path, None).map_err(|failure| match failure {
-        Failure::Refused(Refused { error, message, .. }) => {
-            Failure::message(&error, &message, format!("{}\n", escape_control_characters(&message)))
-        }
-        other => other,
-    })
+fn listener_lines(listener: &Value) -> String {
+    let head = "{identifier}\n  listen_on       : {listen_on}\n  acceptors       : {acceptors}\n  \
+        max_conns       : {max_conns}\n  current_conn    : {current_conns}\n";
+    // EMQ X 4.4 lists only running listeners and has no `running` line, so only stopped listeners get that line.
+    let end = if listener["running"] == false { "  running         : false\n" } else { "" };
+    fill(head, listener) + &shutdown_line(listener) + end
 }
 
-fn start(call: &mut CommandCall<'_>) -> Outcome {
-    let listener = change(call, &call.arg(0), "start")?;
-    let text = format!("Start {} listener on {} successfully.\n", listener.identifier, listener.listen_on);
-    call.print(&listener, text)
-}
-
-fn stop(call: &mut CommandCall<'_>) -> Outcome {
-    let listener = change(call, &call.arg(0), "stop")?;
-    let text = format!("Stop {} listener on {} successfully.\n", listener.identifier, listener.listen_on);
-    call.print(&listener, text)
+pub(crate) fn shutdown_line(listener: &Value) -> String {
+    let counts =
+        pairs(&listener["shutdown_count"]).map(|(reason, count)| format!("{{{},{count}}}", erlang_atom(reason)));
+    format!("  shutdown_count  : [{}]\n", Vec::from_iter(counts).join(","))
 }
 
 /// Stops a listener by protocol and port, `mqtt:tcp 1883`. Old scripts use this form.
 fn stop_by_address(call: &mut CommandCall<'_>) -> Outcome {
-    let (protocol, address) = (call.arg(0), call.arg(1));
-    let listeners: Vec<ListenerJson> = call.api.get("/api/v4/nodes/self/listeners")?;
-    let matches = |listener: &ListenerJson| {
-        let port = listener.listen_on.rsplit_once(':').map(|(_, port)| port);
-        listener.protocol == protocol && (listener.listen_on == address || port == Some(&address))
+    let (protocol, address) = (call.arg("Protocol"), call.arg("Port"));
+    let listeners: Vec<Value> = call.api.get("/api/v4/nodes/self/listeners")?;
+    let has_address = |own: &str| own == address || own.rsplit_once(':').is_some_and(|(_, port)| port == address);
+    let found =
+        listeners.iter().find(|it| it["protocol"] == protocol && it["listen_on"].as_str().is_some_and(has_address));
+    let Some(identifier) = found.and_then(|listener| listener["identifier"].as_str()) else {
+        return Err(Failure::bare("not_found", &format!("there is no {protocol} listener on {address}")));
     };
-    let Some(listener) = listeners.into_iter().find(matches) else {
-        let message = format!("there is no {protocol} listener on {address}");
-        return Err(Failure::message("not_found", &message, format!("{message}\n")));
-    };
-    let listener = change(call, &listener.identifier, "stop")?;
-    let text = format!("Stop {protocol} listener on {} successfully.\n", listener.listen_on);
-    call.print(&listener, text)
-}
-
-fn restart(call: &mut CommandCall<'_>) -> Outcome {
-    let listener = change(call, &call.arg(0), "restart")?;
-    let text = format!("Restarted {} listener successfully.\n", listener.identifier);
-    call.print(&listener, text)
-}
-
-fn reload_certificates(call: &mut CommandCall<'_>) -> Outcome {
-    clean_pem_cache(call, "/api/v4/pem-cache")
-}
-
-fn reload_certificates_of_node(call: &mut CommandCall<'_>) -> Outcome {
-    let path = format!("/api/v4/nodes/{}/pem-cache", percent_encode(&call.arg(0)));
-    clean_pem_cache(call, &path)
-}
-
-fn clean_pem_cache(call: &mut CommandCall<'_>, path: &str) -> Outcome {
-    match call.api.send::<Done>(Method::DELETE, path, None) {
-        Ok(done) => call.print(&done, "PEM cache clean OK\n"),
-        Err(Failure::Refused(Refused { error, message, .. })) => {
-            let text = format!("PEM cache clean FAILED\n{}\n", escape_control_characters(&message));
-            Err(Failure::message(&error, &message, text))
-        }
-        Err(failure) => Err(failure),
-    }
+    let stopped = call.api.send(
+        Method::PUT,
+        &format!("/api/v4/nodes/self/listeners/{}/stop", percent_encode(identifier)),
+        None,
+    )?;
+    call.show(&stopped)
 }

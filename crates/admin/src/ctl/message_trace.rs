@@ -4,13 +4,13 @@ use std::collections::{HashMap, HashSet};
 use std::fmt::Write;
 use std::time::Duration;
 
-use hyper::Method;
 use observe::traced_message::{TracedMessage, TracedStep};
 use platform::format::local_time;
-use serde_json::json;
 
-use super::command::{Command, CommandCall, command_table};
+use super::call::CommandCall;
+use super::command::{Command, command};
 use super::failure::{Failure, Outcome};
+use super::parameter::{argument, seconds};
 use super::term::escape_control_characters;
 use crate::api::message_trace::TracedMessages;
 
@@ -19,22 +19,25 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Above this number of printed messages, those that have left the trace are forgotten.
 const PRINTED_MAX: usize = 5_000;
 
-pub(super) const COMMANDS: &[Command] = command_table! {
-    "message follow <Topic>" => |call| trace(call, "topic"), "Trace the messages of a topic filter; seconds may follow (60)";
-    "message follow <Topic> <Seconds>" => |call| trace(call, "topic"), "";
-    "message follow-client <ClientId>" => |call| trace(call, "clientid"), "Trace the messages from and to a client; seconds may follow (60)";
-    "message follow-client <ClientId> <Seconds>" => |call| trace(call, "clientid"), "";
-};
+pub(super) const COMMANDS: &[Command] = &[
+    follow("message follow <Topic> [Seconds]", "Trace the messages of a topic filter; seconds may follow (60)"),
+    follow(
+        "message follow-client <ClientId> [Seconds]",
+        "Trace the messages from and to a client; seconds may follow (60)",
+    ),
+];
+
+const fn follow(words: &'static str, description: &'static str) -> Command {
+    command(words, description)
+        .options(const { &[argument("Seconds").read(|text| Ok(seconds(text)?.into()))] })
+        .post("messages/trace")
+        .fields(r#"{"seconds":60}"#)
+        .run(trace)
+}
 
 /// Prints the trace steps as they happen. With `--json` it prints all of them at the end.
-fn trace(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
-    let seconds = call.args.get(1).copied().unwrap_or("60");
-    let seconds: u64 = seconds.parse().map_err(|_| {
-        let message = format!("{} is no number of seconds", escape_control_characters(seconds));
-        Failure::message("bad_parameter", &message, format!("Error: {message}\n"))
-    })?;
-    let body = json!({kind: call.arg(0), "seconds": seconds});
-    let mut seen: TracedMessages = call.api.send(Method::POST, "/api/v4/messages/trace", Some(body))?;
+fn trace(call: &mut CommandCall<'_>) -> Outcome {
+    let mut seen: TracedMessages = call.send()?;
     let mut printed = HashMap::new();
     let mut has_gap = false;
     loop {
@@ -50,8 +53,7 @@ fn trace(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
         std::thread::sleep(LOOK_EVERY);
         let next: TracedMessages = call.api.get("/api/v4/messages/trace")?;
         if next.until > 0 && !next.has_subject_of(&seen) {
-            let message = "another message trace has replaced this one";
-            return Err(Failure::message("replaced", message, format!("Error: {message}\n")));
+            return Err(Failure::new("replaced", "another message trace has replaced this one"));
         }
         seen = next;
     }

@@ -1,11 +1,10 @@
-//! `emqx_ctl`: the commands of EMQ X 4.4, with the same words and texts.
+//! The administration commands, under the names `emqx_ctl` and `flockmq` (ADR 0175).
 //!
-//! A command is a request to the node's REST API over the Unix socket in its data directory. So all that `emqx_ctl` does is
-//! also possible over that API. Each topic has a file with its rows of the table of commands and their functions. The usage
-//! is made from the same table.
+//! A command is a request to the node's REST API over the Unix socket in its data directory. So all that a command does is also
+//! possible over that API. Each topic has a file with its rows (`command.rs`). `parser.rs` finds the row of a command line,
+//! `call.rs` runs it, and `help.rs` describes it.
 //!
-//! With `--json` as the last word the output is one JSON document: the data of the answer, or an object with `error` and
-//! `message`.
+//! With `--json` the output is one JSON document: the data of the answer, or an object with `error` and `message`.
 
 mod accounts;
 mod acl;
@@ -14,6 +13,7 @@ pub(crate) mod api_client;
 mod bans;
 mod bridges;
 mod buffers;
+pub(crate) mod call;
 pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod command;
@@ -24,16 +24,16 @@ mod draining;
 mod durable;
 pub(crate) mod failure;
 pub mod flockmq;
+mod help;
 mod hook_servers;
-mod listeners;
+pub(crate) mod listeners;
 mod log;
-mod login_options;
 mod measured;
 mod message_trace;
-mod misuse;
 mod modules;
-mod node;
-pub(crate) mod options;
+pub(crate) mod node;
+pub(crate) mod parameter;
+mod parser;
 mod proto_files;
 mod queues;
 mod remote;
@@ -42,7 +42,8 @@ mod rules;
 mod schemas;
 mod security;
 mod sessions;
-mod subscriptions;
+pub(crate) mod subscriptions;
+mod table;
 mod tenants;
 pub(crate) mod term;
 #[cfg(test)]
@@ -52,13 +53,17 @@ mod users;
 mod vm;
 
 use std::io::Write;
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 
 use api_client::ApiClient;
-use command::{Command, CommandCall};
-use failure::{Failure, FailureMessage, Outcome, denied_message};
-use login_options::LoginOptions;
+use call::CommandCall;
+use command::Command;
+use failure::{Failure, Outcome, denied_message};
+use parser::{Mismatch, Parser};
+use remote::Server;
+use term::Program;
 
 pub use self::security::security_report;
 pub use api_client::ControlledNode;
@@ -71,8 +76,7 @@ static TOPICS: &[&[Command]] = &[
     clients::COMMANDS,
     sessions::COMMANDS,
     queues::COMMANDS,
-    declared::QUEUES,
-    declared::STREAMS,
+    declared::COMMANDS,
     schemas::COMMANDS,
     subscriptions::COMMANDS,
     durable::COMMANDS,
@@ -100,18 +104,17 @@ static TOPICS: &[&[Command]] = &[
     buffers::COMMANDS,
 ];
 
-fn commands() -> impl Iterator<Item = &'static Command> {
-    TOPICS.iter().copied().flatten()
-}
+/// The exit status of `--exit-code` if something differs.
+const DIFFERS: u8 = 2;
 
-/// Runs one command and returns the exit status.
+/// Runs one command of `emqx_ctl` and returns the exit status.
 ///
 /// The status is 0 for success, which includes the output `Ignore.` and a requested usage text. Otherwise it is 1.
 pub fn run(words: &[String], node: &ControlledNode, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     run_with(&[], words, node, out, err)
 }
 
-/// Like [`run`], with further commands. They replace those with the same words.
+/// Like [`run`], with further commands. They win over those with the same words.
 pub(crate) fn run_with(
     further: &[&'static [Command]],
     words: &[String],
@@ -119,23 +122,12 @@ pub(crate) fn run_with(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> u8 {
-    let table = with_commands(further);
-    let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let json = words.pop_if(|last| *last == "--json").is_some();
-    let outcome = run_command(&table, &words, node, json, out, err);
-    match outcome.and_then(|()| Ok(out.flush()?)) {
-        Ok(()) => 0,
-        Err(failure) => {
-            // If the failure cannot be printed, the exit status still reports it.
-            let _ = failure.print(&node.name, json, out, err);
-            1
-        }
-    }
+    run_line(&parser(Program::EmqxCtl, further), words, node, out, err)
 }
 
-fn with_commands(further: &[&'static [Command]]) -> Vec<&'static Command> {
-    let further = || further.iter().copied().flatten();
-    further().chain(commands().filter(|own| further().all(|other| other.words != own.words))).collect()
+fn parser(program: Program, further: &[&'static [Command]]) -> Parser {
+    let rows = further.iter().chain(TOPICS).copied().flatten().collect();
+    Parser { program, rows, further: further.iter().map(|rows| rows.len()).sum() }
 }
 
 /// True if the node answers.
@@ -157,107 +149,111 @@ pub fn permission_error(node: &ControlledNode) -> Option<String> {
     }
 }
 
-fn run_command(
-    table: &[&'static Command],
-    words: &[&str],
-    node: &ControlledNode,
+fn run_line(parser: &Parser, line: &[String], node: &ControlledNode, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
+    // A line that fits no command gets its error as JSON too.
+    let json = line.iter().take_while(|word| *word != "--").any(|word| word == "--json");
+    let mut group = String::new();
+    let outcome = parser.command_words(line).and_then(|words| {
+        group.extend(words.first().cloned());
+        let Some((command, given)) = find_command(parser, line, &words, json, out, err)? else { return Ok(()) };
+        let api = ApiClient::new(node);
+        run_command(CommandCall { command, given, api, program: parser.program, json, out, err })
+    });
+    let failure = match outcome.and_then(|()| Ok(out.flush()?)) {
+        Ok(()) => return 0,
+        Err(Failure::Differs) => return DIFFERS,
+        Err(failure) => failure,
+    };
+    // If the failure cannot be printed, the exit status still reports it.
+    let _ = match parser.program {
+        Program::Flockmq if !json => {
+            failure.explain(&node.data_dir, |error| help::next_step(parser, &group, error), out, err)
+        }
+        _ => failure.print(&node.name, json, out, err),
+    };
+    1
+}
+
+/// Returns the row of a line and its values, or `None` after printing the help that the line asks for.
+fn find_command(
+    parser: &Parser,
+    line: &[String],
+    words: &[String],
     json: bool,
     out: &mut dyn Write,
     err: &mut dyn Write,
-) -> Outcome {
-    let commands = || table.iter().copied();
+) -> Result<Option<(&'static Command, Value)>, Failure> {
     let is_help = |word: &str| ["help", "--help", "-h"].contains(&word);
-    let is_topic = |word: &str| commands().any(|command| command.first_word() == word);
-    let first = match words {
-        [] => return print_usage(table, None, json, out),
-        [word] if is_help(word) => return print_usage(table, None, json, out),
-        [word, topic, ..] if is_help(word) && is_topic(topic) => return print_usage(table, Some(topic), json, out),
-        [word, unknown, ..] if is_help(word) => return Err(misuse::unknown_first_word(unknown, commands())),
-        [topic, .., "--help"] if is_topic(topic) => return print_usage(table, Some(topic), json, out),
-        [first, ..] => first,
+    let words = Vec::from_iter(words.iter().map(String::as_str));
+    let asks_first = words.first().is_none_or(|word| is_help(word));
+    let words = if asks_first { words.get(1..).unwrap_or_default() } else { &words };
+    let group = words.first().copied();
+    if let Some(unknown) = group.filter(|group| parser.group(group).next().is_none()) {
+        return Err(unknown_group(parser, unknown));
+    }
+    if !asks_first && !matches!(words, [_, word] if is_help(word)) {
+        match parser.parse(line, words) {
+            Ok(found) => return Ok(Some(found)),
+            Err(_) if words.contains(&"--help") || words.last().is_some_and(|word| is_help(word)) => {}
+            Err(Mismatch::Options(failure)) => return Err(failure),
+            Err(Mismatch::Words(why)) if parser.program == Program::Flockmq => {
+                return Err(Failure::new("unknown_command", why));
+            }
+            Err(Mismatch::Words(why)) => {
+                if !json {
+                    writeln!(err, "Error: {why}. Nothing was done.")?;
+                }
+                let (text, rows) = help::usage(parser, group);
+                return Err(Failure::new("unknown_command", why).with_text(text).with_field("usage", rows));
+            }
+        }
+    }
+    let text = match parser.program {
+        Program::Flockmq if group.is_none() => help::overview(parser),
+        Program::Flockmq => help::of_commands(parser, words),
+        Program::EmqxCtl if json => format!("{}\n", json!({"usage": help::usage(parser, group).1})),
+        Program::EmqxCtl => help::usage(parser, group).0,
     };
-    let style = if json { Style::Json } else { Style::Classic };
-    if find_and_run(table, words, ApiClient::new(node), style, out, err)?.is_some() {
-        return Ok(());
-    }
-    let words = &LoginOptions::split(words)?.1;
-    if !is_topic(first) {
-        return Err(misuse::unknown_first_word(first, commands()));
-    }
-    if words.last().is_some_and(|last| is_help(last)) {
-        return print_usage(table, Some(first), json, out);
-    }
-    let message = misuse::explain_mismatch(words, commands());
-    if !json {
-        writeln!(err, "Error: {message}. Nothing was done.")?;
-    }
-    let (text, usage) = usage(table, Some(first));
-    let (error, details) = ("unknown_command".to_owned(), Some(("usage", usage)));
-    Err(Failure::Message(Box::new(FailureMessage { error, message, text, node: None, details })))
+    Ok(out.write_all(text.as_bytes()).map(|()| None)?)
 }
 
-/// The form of the output.
-#[derive(Clone, Copy)]
-enum Style {
-    /// The texts of EMQ X.
-    Classic,
-    Json,
-    /// That of `flockmq`, with the view of each command.
-    Tables(fn(&Command) -> Option<&'static str>),
+fn unknown_group(parser: &Parser, word: &str) -> Failure {
+    let name = word.split('=').next().unwrap_or_default();
+    if parser.program == Program::EmqxCtl {
+        let nearest = config::nearest_word(&name.to_lowercase(), parser.rows.iter().map(|row| row.group()));
+        let hint = nearest.map(|word| format!(" Did you mean `{word}`?")).unwrap_or_default();
+        let text = format!("Unknown command `{name}`.{hint}\n`emqx_ctl help` lists all commands.\n");
+        return Failure::new("unknown_command", format!("there is no command {name}")).with_text(text);
+    }
+    let groups = help::groups(parser);
+    if groups.contains(&word) {
+        return Failure::new("only_on_node", format!("`{word}` acts only on this machine"));
+    }
+    let nearest = config::nearest_word(&name.to_lowercase(), groups.into_iter());
+    let hint = nearest.map(|word| format!("; did you mean `{word}`?")).unwrap_or_default();
+    Failure::new("unknown_group", format!("there is no command `{name}`{hint}"))
 }
 
-/// Returns `None` if the words match no command.
-fn find_and_run(
-    table: &[&'static Command],
-    words: &[&str],
-    mut api: ApiClient,
-    style: Style,
-    out: &mut dyn Write,
-    err: &mut dyn Write,
-) -> Result<Option<()>, Failure> {
-    let (login, words) = LoginOptions::split(words)?;
-    // The commands of version 5 would ignore these options.
-    let candidates = if login == LoginOptions::default() { table.to_vec() } else { commands().collect() };
-    let Some((command, args)) = candidates.into_iter().find_map(|it| Some((it, it.matches(&words)?))) else {
-        return Ok(None);
-    };
-    api.tenant = login.tenant.map(str::to_owned);
-    let view = if let Style::Tables(view_of) = style { view_of(command) } else { None };
-    let mut call = CommandCall { args, login, api, json: matches!(style, Style::Json), view, out, err };
-    let outcome = (command.run)(&mut call);
+fn run_command(mut call: CommandCall<'_>) -> Outcome {
+    if call.program == Program::Flockmq {
+        call.api.server = Server::chosen(&call.given)?.map(Arc::new);
+    }
+    if call.api.server.as_deref().is_some_and(Server::exposes_key) {
+        writeln!(call.err, "Warning: the API key crosses the network in clear text. Use https.")?;
+    }
+    // A row with its own option `--tenant` names a tenant, but acts as the platform.
+    let is_own = call.command.options.iter().any(|option| option.name == "tenant");
+    call.api.tenant = call.given["tenant"].as_str().filter(|_| !is_own).map(str::to_owned);
+    call.api.has_consent = call.flag("yes");
+    let outcome = (call.command.run)(&mut call).map_err(|failure| call.with_text_of_row(failure));
     call.api.warnings.dedup();
     for warning in &call.api.warnings {
-        writeln!(call.err, "Warning: {}", call.api.with_own_name(&term::escape_control_characters(warning)))?;
+        writeln!(call.err, "Warning: {}", term::escape_control_characters(warning))?;
     }
     // The `cluster` and `durable` commands already list these nodes in their own output.
-    if !call.api.silent.is_empty() && !["cluster", "durable"].contains(&command.first_word()) {
-        let nodes: Vec<String> = call.api.silent.into_iter().collect();
-        writeln!(err, "No answer from {}: the result may be incomplete.", nodes.join(", "))?;
+    if !call.api.silent.is_empty() && !["cluster", "durable"].contains(&call.command.group()) {
+        let nodes = Vec::from_iter(call.api.silent).join(", ");
+        writeln!(call.err, "No answer from {nodes}: the result may be incomplete.")?;
     }
-    outcome.map(Some)
-}
-
-fn print_usage(table: &[&Command], first: Option<&str>, json: bool, out: &mut dyn Write) -> Outcome {
-    let (text, rows) = usage(table, first);
-    Ok(if json { writeln!(out, "{}", json!({"usage": rows})) } else { out.write_all(text.as_bytes()) }?)
-}
-
-/// Returns the usage as text and as JSON: of the commands with the first word `first`, or with `None` of all commands.
-fn usage(table: &[&Command], first: Option<&str>) -> (String, Value) {
-    let rows = table.iter().filter(|command| !command.description.is_empty());
-    let mut rows: Vec<_> = rows.filter(|command| first.is_none_or(|word| word == command.first_word())).collect();
-    if table.len() > commands().count() {
-        // Further commands join the group of their first word.
-        rows.sort_by_key(|row| table.iter().position(|other| other.first_word() == row.first_word()));
-    }
-    let mut text = if first.is_none() { "Usage: emqx_ctl\n".to_owned() } else { String::new() };
-    let mut group = first.unwrap_or_default();
-    for row in &rows {
-        if row.first_word() != group {
-            group = row.first_word();
-            text += &format!("{:-<110}\n", "");
-        }
-        text += &format!("{:<70}# {}\n", row.words, row.description);
-    }
-    (text, rows.iter().map(|row| json!({"command": row.words, "description": row.description})).collect())
+    outcome
 }

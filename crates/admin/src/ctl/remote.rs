@@ -6,13 +6,16 @@ use std::time::Duration;
 use config::ClientTls;
 use hyper::{Method, StatusCode};
 use net::http::{Client, Response};
+use serde_json::Value;
 
-use super::failure::Failure;
+use super::failure::{Failure, invalid_options};
 use crate::http::preferences::{APPLIED, EXTENDED, PREFER};
 
 /// Time limit for the first request, which shows whether the server can be reached.
 const GREETING_LIMIT: Duration = Duration::from_secs(15);
 const ERROR_BYTES_MAX: usize = 400;
+
+pub(super) const SERVER_VARIABLE: &str = "FLOCKMQ_SERVER";
 
 pub(crate) struct Server {
     /// Without a slash at its end.
@@ -27,8 +30,19 @@ pub(crate) struct Connection {
 }
 
 impl Server {
+    /// Returns the server that the options or their variables name, or `None` for the node of this machine.
+    pub fn chosen(given: &Value) -> Result<Option<Server>, Failure> {
+        let [url, key, cacert] =
+            [("server", SERVER_VARIABLE), ("api-key", "FLOCKMQ_API_KEY"), ("cacert", "FLOCKMQ_CACERT")].map(
+                |(option, variable)| given[option].as_str().map(str::to_owned).or_else(|| std::env::var(variable).ok()),
+            );
+        let cacert = cacert.filter(|path| !path.is_empty()).map(Into::into);
+        // An empty URL is refused too: an unset variable of a script must not select the node of this machine.
+        url.map(|url| Server::new(&url, key.as_deref(), cacert).map_err(|why| invalid_options(&why))).transpose()
+    }
+
     /// `key` is `ID:SECRET`. No message quotes it, or a URL that may have it.
-    pub fn new(url: &str, key: Option<&str>, cacertfile: Option<PathBuf>) -> Result<Server, String> {
+    fn new(url: &str, key: Option<&str>, cacertfile: Option<PathBuf>) -> Result<Server, String> {
         let url = url.trim().trim_end_matches('/').trim_end_matches("/api/v4").to_owned();
         if !["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) || url.contains(['@', '?', '#']) {
             return Err("--server needs a URL without a login, such as https://mqtt.example.com:8081".to_owned());
@@ -53,13 +67,13 @@ impl Server {
 
     /// An older node would take the same requests in another sense, so the first one only asks for the format.
     pub async fn connect(&self) -> Result<Connection, Failure> {
-        let client = Client::new(&self.url, &self.files).map_err(|why| failure("bad_certificate", &why))?;
+        let client = Client::new(&self.url, &self.files).map_err(|why| Failure::new("bad_certificate", why))?;
         let connection = Connection { client: client.without_redirects() };
         let answer =
             self.request(&connection, &Method::GET, "/api/v4/brokers/self", ("text/plain", ""), GREETING_LIMIT).await?;
         if answer.headers().get(APPLIED).is_none_or(|applied| applied != EXTENDED) {
             let why = format!("{} is no HTTP port of FlockMQ 0.6 or later; it answers {}", self.url, answer.status());
-            return Err(failure("not_supported", &why));
+            return Err(Failure::new("not_supported", why));
         }
         if answer.status() == StatusCode::FORBIDDEN { Ok(connection) } else { check(answer).await.map(|_| connection) }
     }
@@ -87,7 +101,7 @@ impl Server {
             client.request(method.clone(), &format!("{}{path}", self.url)).basic_auth(&self.key.0, &self.key.1);
         let request = request.header(PREFER.as_str(), EXTENDED).header("content-type", media_type);
         let answer = request.body(body.to_owned()).timeout(limit).send().await;
-        answer.map_err(|why| failure("unreachable", &format!("{} does not answer: {why}", self.url)))
+        answer.map_err(|why| Failure::new("unreachable", format!("{} does not answer: {why}", self.url)))
     }
 }
 
@@ -100,18 +114,17 @@ async fn check(answer: Response) -> Result<Response, Failure> {
     }
     let text = String::from_utf8_lossy(&answer.body_prefix(ERROR_BYTES_MAX).await.unwrap_or_default()).into_owned();
     Err(match status {
-        StatusCode::UNAUTHORIZED if text == "UNAUTHORIZED" => {
-            failure("unauthorized", "the API key is wrong, locked or expired, or this is the port of the dashboard")
+        StatusCode::UNAUTHORIZED if text == "UNAUTHORIZED" => Failure::new(
+            "unauthorized",
+            "the API key is wrong, locked or expired, or this is the port of the dashboard",
+        ),
+        StatusCode::UNAUTHORIZED => Failure::new("unauthorized", text),
+        StatusCode::TOO_MANY_REQUESTS => {
+            Failure::new("too_many_requests", "there were too many requests or wrong keys")
         }
-        StatusCode::UNAUTHORIZED => failure("unauthorized", &text),
-        StatusCode::TOO_MANY_REQUESTS => failure("too_many_requests", "there were too many requests or wrong keys"),
-        StatusCode::FORBIDDEN => failure("forbidden", &text),
-        StatusCode::NOT_FOUND => failure("only_on_node", "the HTTP port does not offer this"),
-        _ if text.starts_with('<') => failure("http_error", &format!("the server answers {status}")),
-        _ => failure("http_error", &format!("the server answers {status}: {text}")),
+        StatusCode::FORBIDDEN => Failure::new("forbidden", text),
+        StatusCode::NOT_FOUND => Failure::new("only_on_node", "the HTTP port does not offer this"),
+        _ if text.starts_with('<') => Failure::new("http_error", format!("the server answers {status}")),
+        _ => Failure::new("http_error", format!("the server answers {status}: {text}")),
     })
-}
-
-fn failure(error: &str, message: &str) -> Failure {
-    Failure::message(error, message, format!("{message}\n"))
 }

@@ -5,57 +5,50 @@ use std::fmt::Write;
 use security::{Acl, Cause, Login, Port, Report};
 use serde_json::json;
 
-use super::api_client::{ApiClient, ControlledNode, percent_encode};
-use super::command::{Command, CommandCall, command_table};
+use super::api_client::{ApiClient, ControlledNode};
+use super::call::CommandCall;
+use super::command::{Command, command};
 use super::failure::{Failure, Outcome};
-use super::term::escape_control_characters;
+use super::parameter::{flag, option};
+use super::table;
+use super::term::{escape_control_characters, pairs};
 
-pub(super) const COMMANDS: &[Command] = command_table! {
-    "security" => show, "Show who gets in at each port of this node, and the weaknesses";
-    "security --strict" => check, "The same; end with 1 if there is a finding";
-    "security --json --strict" => |call| { call.json = true; check(call) }, "";
-    "security --node <Node>" => show, "Show the report of another member";
-    "security --node <Node> --strict" => check, "";
-    "security --strict --node <Node>" => check, "";
-};
+pub(super) const COMMANDS: &[Command] =
+    &[command("security", "Show who gets in at each port of this node, and the weaknesses")
+        .options(&[
+            flag("strict", "end with 1 if there is a finding"),
+            option("node", "NODE", "show the report of another member"),
+        ])
+        .get("security")
+        .run(show)];
 
 /// Returns the report of the node, if that runs.
 pub fn security_report(node: &ControlledNode) -> Option<Report> {
     ApiClient::new(node).get("/api/v4/security").ok()
 }
 
-fn fetch(call: &mut CommandCall<'_>) -> Result<Report, Failure> {
-    let node = call.args.first().map(|node| format!("nodes/{}/", percent_encode(node))).unwrap_or_default();
-    call.api.get(&format!("/api/v4/{node}security"))
-}
-
 fn show(call: &mut CommandCall<'_>) -> Outcome {
-    let report = fetch(call)?;
-    call.print(&report, report_text(&report))
-}
-
-fn check(call: &mut CommandCall<'_>) -> Outcome {
-    let report = fetch(call)?;
-    if report.findings.is_empty() {
+    let is_strict = call.take("strict").is_some();
+    let path = if call.value("node").is_some() { "nodes/{node}/security" } else { call.command.path };
+    let report: Report = call.api.get(&call.request_to(path)?.0)?;
+    if !is_strict || report.findings.is_empty() {
         return call.print(&report, report_text(&report));
     }
-    let mut document = json!(report);
-    document["error"] = "has_findings".into();
-    document["message"] = format!("Findings: {}", report.findings.len()).into();
-    call.print(&document, report_text(&report))?;
-    Err(Failure::Printed)
+    let failure =
+        Failure::new("has_findings", format!("Findings: {}", report.findings.len())).with_report(report_text(&report));
+    Err(pairs(&json!(report)).fold(failure, |failure, (name, value)| failure.with_field(name, value.clone())))
 }
 
 fn report_text(Report { node, ports, findings, .. }: &Report) -> String {
     let head = ["PORT", "ADDRESS", "TLS", "LOGIN", "ACL", "BANS", "MOUNT POINT"].map(str::to_owned);
     let mut text =
-        format!("{}\n\n{}", escape_control_characters(node), table([head].into_iter().chain(ports.iter().map(row))));
+        format!("{}\n\n{}", escape_control_characters(node), aligned([head].into_iter().chain(ports.iter().map(row))));
     for (at, Port { decided_by, .. }) in ports.iter().enumerate() {
         let is_alike = |port: &&Port| port.decided_by == *decided_by;
         if !ports[..at].iter().any(|port| is_alike(&port)) {
             let names = Vec::from_iter(ports.iter().filter(is_alike).map(|port| port.name.as_str())).join(", ");
             let row = |Cause { part, what, origin }: &Cause| [format!("  {part}"), what.clone(), origin.clone()];
-            let _ = write!(text, "\n{}\n{}", escape_control_characters(&names), table(decided_by.iter().map(row)));
+            let _ = write!(text, "\n{}\n{}", escape_control_characters(&names), aligned(decided_by.iter().map(row)));
         }
     }
     text +=
@@ -96,14 +89,7 @@ fn acl_text(acl: &Acl) -> String {
     Vec::from_iter(acl.sources.iter().map(String::as_str).chain([end])).join(", ")
 }
 
-/// Aligns the cells of the rows in columns.
-fn table<const N: usize>(rows: impl Iterator<Item = [String; N]>) -> String {
-    let rows: Vec<_> = rows.map(|row| row.map(|cell| escape_control_characters(&cell))).collect();
-    let widths: [usize; N] =
-        std::array::from_fn(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0));
-    let line = |row: &[String; N]| {
-        let cells = Vec::from_iter(row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")));
-        cells.join("  ").trim_end().to_owned() + "\n"
-    };
-    rows.iter().map(line).collect()
+fn aligned<const N: usize>(rows: impl Iterator<Item = [String; N]>) -> String {
+    let rows = Vec::from_iter(rows.map(|row| row.map(|cell| escape_control_characters(&cell))));
+    table::align(|| rows.iter().map(|row| row.iter().map(String::as_str).collect()))
 }

@@ -3,78 +3,72 @@
 //! As in 4.4 the list of subscriptions is that of this node, and the routes are those of the cluster. A client can be
 //! subscribed on any node.
 
-use hyper::Method;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::api_client::percent_encode;
-use super::clients::client_id;
-use super::command::{Command, CommandCall, command_table};
+use super::call::CommandCall;
+use super::command::{Command, command};
 use super::failure::{Failure, Outcome};
-use super::term::escape_control_characters;
-use crate::api::subscriptions::{Route, Subscription};
-use crate::rest::answer::Done;
+use super::term::{escape_control_characters, fill};
+use crate::api::subscriptions::Subscription;
 
-pub(super) const COMMANDS: &[Command] = command_table! {
-    "routes list" => list_routes, "List all routes";
-    "routes show <Topic>" => list_routes, "Show a route";
-    "subscriptions list" => list, "List all subscriptions";
-    "subscriptions show <ClientId>" => show, "Show subscriptions of a client";
-    "subscriptions add <ClientId> <Topic> <QoS>" => add, "Add a static subscription manually";
-    "subscriptions del <ClientId> <Topic>" => delete, "Delete a static subscription manually";
-    "topics list" => list_routes, "List all topics";
-    "topics show <Topic>" => list_routes, "Show a topic";
-};
+pub(crate) const LIST: Command = command("subscriptions list", "List all subscriptions")
+    .list("nodes/self/subscriptions")
+    .cluster_path("subscriptions")
+    .columns("clientid topic qos node");
+pub(crate) const SHOW: Command = command("subscriptions show <ClientId>", "Show subscriptions of a client")
+    .get("nodes/self/subscriptions/{ClientId}")
+    .cluster_path("subscriptions/{ClientId}")
+    .columns("clientid topic qos node")
+    .run(show);
 
-fn list_routes(call: &mut CommandCall<'_>) -> Outcome {
-    let path = match call.args.first() {
-        // The API has no path for the empty topic, and no route has it.
-        Some(&"") => return call.print(&json!([]), ""),
-        Some(topic) => format!("/api/v4/routes/{}", percent_encode(topic)),
-        None => "/api/v4/routes".to_owned(),
-    };
-    call.print_list(&path, |route: &Route| format!("{} -> {}\n", escape_control_characters(&route.topic), route.node))
+pub(super) const COMMANDS: &[Command] = &[
+    routes("routes list", "List all routes").list("routes"),
+    routes("routes show <Topic>", "Show a route").list("routes/{Topic}").run(show_route),
+    LIST.lines(subscription_line),
+    SHOW.lines(subscription_line),
+    command("subscriptions add <ClientId> <Topic> <QoS>", "Add a static subscription manually")
+        .post("mqtt/subscribe")
+        .run(add),
+    command("subscriptions del <ClientId> <Topic>", "Delete a static subscription manually")
+        .post("mqtt/unsubscribe")
+        .run(change),
+    routes("topics list", "List all topics").list("routes"),
+    routes("topics show <Topic>", "Show a topic").list("routes/{Topic}").run(show_route),
+];
+
+pub(crate) const fn routes(words: &'static str, description: &'static str) -> Command {
+    command(words, description).columns("topic node").text("{topic} -> {node}")
 }
 
-fn subscription_line(subscription: &Subscription) -> String {
-    // As in 4.4, the line does not show the shared group. The output with `--json` does.
-    let (_, filter) = subscription.group_and_filter();
-    format!("{} -> {}\n", escape_control_characters(&subscription.clientid), escape_control_characters(filter))
+fn show_route(call: &mut CommandCall<'_>) -> Outcome {
+    // The API has no path for the empty topic, and no route has it.
+    if call.arg("Topic").is_empty() { call.show(&json!([])) } else { call.run_request() }
 }
 
-fn list(call: &mut CommandCall<'_>) -> Outcome {
-    call.print_list("/api/v4/nodes/self/subscriptions", subscription_line)
+/// As in 4.4, the line does not show the shared group. The output with `--json` does.
+fn subscription_line(item: &Value) -> String {
+    let filter = Subscription::deserialize(item).map(|it| escape_control_characters(it.group_and_filter().1));
+    fill("{clientid} -> ", item) + &filter.unwrap_or_default() + "\n"
 }
 
 fn show(call: &mut CommandCall<'_>) -> Outcome {
-    let path = format!("/api/v4/nodes/self/subscriptions/{}", percent_encode(&client_id(call)?));
-    let found: Vec<Subscription> = call.api.get(&path)?;
-    if found.is_empty() {
-        return Err(Failure::not_found());
-    }
-    call.print(&found, found.iter().map(subscription_line).collect::<String>())
+    let found: Vec<Value> = call.send()?;
+    if found.is_empty() { Err(Failure::not_found()) } else { call.show(&found.into()) }
 }
 
 fn add(call: &mut CommandCall<'_>) -> Outcome {
-    let qos = match call.arg(2).parse::<u8>() {
-        Ok(qos) if qos <= 2 => qos,
-        _ => return Err(Failure::message("bad_qos", "QoS should be 0, 1, 2", "QoS should be 0, 1, 2\n")),
-    };
-    let body = json!({"clientid": call.arg(0), "topic": call.arg(1), "qos": qos});
-    change(call, "/api/v4/mqtt/subscribe", body)
+    let qos = call.arg("QoS").parse::<u8>().ok().filter(|qos| *qos <= 2);
+    call.given["QoS"] = qos.ok_or_else(|| Failure::bare("bad_qos", "QoS should be 0, 1, 2"))?.into();
+    change(call)
 }
 
-fn delete(call: &mut CommandCall<'_>) -> Outcome {
-    let body = json!({"clientid": call.arg(0), "topic": call.arg(1)});
-    change(call, "/api/v4/mqtt/unsubscribe", body)
-}
-
-fn change(call: &mut CommandCall<'_>, path: &str, body: Value) -> Outcome {
-    match call.api.send::<Done>(Method::POST, path, Some(body)) {
-        Ok(done) => call.print(&done, "ok\n"),
-        // The message has no final newline, as in 4.4.
-        Err(Failure::Refused(refused)) if refused.error == "not_found" => {
-            Err(Failure::message("not_found", "Channel not found!", "Error: Channel not found!"))
+fn change(call: &mut CommandCall<'_>) -> Outcome {
+    call.run_request().map_err(|failure| match failure {
+        // The text has no final newline, as in 4.4.
+        Failure::Refused(refused) if refused.error == "not_found" => {
+            Failure::new("not_found", "Channel not found!").with_text("Error: Channel not found!")
         }
-        Err(failure) => Err(failure),
-    }
+        other => other,
+    })
 }

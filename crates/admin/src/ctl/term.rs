@@ -1,9 +1,56 @@
-//! Formats values as Erlang terms, as they appear in the output of EMQ X 4.4.
+//! Formats values for a terminal, and as the Erlang terms in the output of EMQ X 4.4.
 
 pub(crate) use management::audit::change::escape_control_characters;
 
 use node::status::ClusterStatus;
 use serde_json::Value;
+
+/// The name under which the program runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Program {
+    /// Prints the texts of EMQ X for the commands of EMQ X.
+    EmqxCtl,
+    Flockmq,
+}
+
+impl Program {
+    pub fn name(self) -> &'static str {
+        if self == Program::Flockmq { "flockmq" } else { "emqx_ctl" }
+    }
+}
+
+/// Replaces each `{name}` of a template.
+pub(super) fn replace_names(mut template: &str, value_of: impl Fn(&str) -> String) -> String {
+    let mut text = String::new();
+    while let Some((before, (name, after))) = template.split_once('{').and_then(|(a, b)| Some((a, b.split_once('}')?)))
+    {
+        text.extend([before, &value_of(name)]);
+        template = after;
+    }
+    text + template
+}
+
+/// Replaces each `{name}` of a template by that field of an object.
+pub(crate) fn fill(template: &str, object: &Value) -> String {
+    replace_names(template, |name| printable(&object[name]))
+}
+
+/// Formats a text without quotes, and any other value as JSON.
+pub(crate) fn printable(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), escape_control_characters)
+}
+
+pub(crate) fn printable_lines(lines: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    lines.into_iter().map(|line| escape_control_characters(line.as_ref()) + "\n").collect()
+}
+
+pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+pub(crate) fn pairs(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
+}
 
 /// Formats a name as an Erlang atom: quoted, unless it begins with a–z and has only letters, digits, `_` and `@`.
 pub fn erlang_atom(name: &str) -> String {

@@ -1,6 +1,8 @@
 //! Tests of the commands against canned HTTP answers. `tests/it/rest_api.rs` runs commands against a real node.
 
+mod both_names;
 mod groups;
+mod rows;
 mod texts;
 
 use std::io::Read;
@@ -14,19 +16,32 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{ControlledNode, ping, run};
+use super::term::Program;
+use super::{ControlledNode, flockmq, ping, run};
 use crate::http::socket::SOCKET_NAME;
-use crate::tests::{ServerThread, check_reference_page};
+use crate::tests::ServerThread;
 
 /// Each request is followed by a line with its answer. `…` stands for a time or a path.
 const ANSWERS: &str = include_str!("tests/answers.txt");
 
 const DONE: &str = r#"{"code":0,"data":{"result":"ok"}}"#;
 
+/// Splits a request into its path, its sorted query and its body.
+fn parts(request: &str) -> (&str, Vec<&str>, Value) {
+    let (target, body) = request.split_at(request.find(" {").unwrap_or(request.len()));
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let mut query = Vec::from_iter(query.split('&').filter(|pair| !pair.is_empty()));
+    query.sort_unstable();
+    (path, query, body.parse().unwrap_or_default())
+}
+
 fn canned_answer(answers: &str, request: &str) -> String {
-    let fits = |line: &str| match line.split_once("\"…\"") {
-        Some((start, end)) => request.starts_with(start) && request.ends_with(end),
-        None => line == request,
+    let fits = |line: &str| {
+        let (expected, mut came) = (parts(line), parts(request));
+        for (name, any) in super::term::pairs(&expected.2).filter(|(_, value)| *value == "…") {
+            came.2.get_mut(name).into_iter().for_each(|value| *value = any.clone());
+        }
+        expected == came
     };
     answers.lines().skip_while(|line| !fits(line)).nth(1).unwrap_or_else(|| panic!("no answer to {request}")).to_owned()
 }
@@ -72,6 +87,10 @@ impl Harness {
         run_line(line, &self.node)
     }
 
+    fn flockmq(&self, line: &str) -> (u8, String, String) {
+        run_as(Program::Flockmq, line, &self.node)
+    }
+
     /// Returns the exit status and the document of `--json`.
     fn run_json(&self, line: &str) -> (u8, Value) {
         let (status, out, err) = self.run(&format!("{line} --json"));
@@ -83,9 +102,16 @@ impl Harness {
 
 /// Runs a command. `''` is the empty argument.
 fn run_line(line: &str, node: &ControlledNode) -> (u8, String, String) {
+    run_as(Program::EmqxCtl, line, node)
+}
+
+fn run_as(program: Program, line: &str, node: &ControlledNode) -> (u8, String, String) {
     let words: Vec<String> = line.split(' ').filter(|w| !w.is_empty()).map(|w| w.replace("''", "")).collect();
     let (mut out, mut err) = (Vec::new(), Vec::new());
-    let status = run(&words, node, &mut out, &mut err);
+    let status = match program {
+        Program::EmqxCtl => run(&words, node, &mut out, &mut err),
+        Program::Flockmq => flockmq::run(&words, node, false, &mut out, &mut err),
+    };
     (status, String::from_utf8(out).expect("text"), String::from_utf8(err).expect("text"))
 }
 
@@ -189,7 +215,7 @@ fn the_usage_has_the_format_of_4_4() {
         ("cluster jion a", "`cluster jion` is no command; the nearest is `cluster join`"),
         ("cluster join", "`cluster join` is incomplete"),
         ("cluster join a b", "`cluster join <Node>` has no such subcommand"),
-        ("cluster join --force", "`cluster join <Node>` is incomplete"),
+        ("cluster join --force", "`cluster join` is incomplete"),
         ("cluster status x", "`cluster status` takes no further words"),
     ] {
         assert_eq!(run_line(line, &node), (1, text.clone(), format!("Error: {why}. Nothing was done.\n")));
@@ -207,8 +233,8 @@ fn the_usage_has_the_format_of_4_4() {
     let rule = "-".repeat(110);
     let status = format!("{:<70}# Show broker status", "status");
     assert!(all.starts_with(&format!("Usage: emqx_ctl\n{rule}\n{status}\n{rule}\nbroker ")), "{all}");
-    let listed = super::commands().filter(|command| !command.description.is_empty());
-    let first_words: std::collections::BTreeSet<_> = listed.map(|command| command.first_word()).collect();
+    let listed = super::help::listed(&super::parser(Program::EmqxCtl, &[])).into_iter();
+    let first_words: std::collections::BTreeSet<_> = listed.map(|command| command.group()).collect();
     assert_eq!(all.matches(&rule).count(), first_words.len(), "one rule before each first word");
     assert!(all.contains(&format!("{rule}\n{text}{rule}\n")));
 
@@ -218,23 +244,6 @@ fn the_usage_has_the_format_of_4_4() {
     let (status, out, _) = run_line("retainer help --json", &node);
     let document: Value = serde_json::from_str(&out).expect("a document");
     assert_eq!((status, &document["usage"][0]["command"]), (0, &json!("retainer info")));
-}
-
-#[test]
-fn each_command_fails_with_a_word_more_or_less_or_mistyped() {
-    let data_dir = TempDir::new().expect("a directory");
-    let node = node_in(data_dir.path());
-    for command in super::commands() {
-        let words: Vec<&str> = command.words.split_whitespace().collect();
-        let mistyped = (1..words.len()).map(|at| [&words[..at], &["x"], &words[at + 1..]].concat());
-        let cut = (2..words.len()).map(|count| words[..count].to_vec());
-        for wrong in mistyped.chain(cut).chain([[&words[..], &["x"]].concat()]) {
-            if super::commands().all(|other| other.matches(&wrong).is_none()) {
-                let (status, out, _) = run_line(&format!("{} --json", wrong.join(" ")), &node);
-                assert!(status == 1 && out.contains(r#""error":"unknown_command""#), "{wrong:?}: {out}");
-            }
-        }
-    }
 }
 
 #[test]
@@ -339,8 +348,8 @@ fn clients_with_ids_like_flags_can_be_kicked_and_banned() {
     let harness = Harness::new(|_| DONE.into());
     assert_eq!(harness.run("clients kick --c").1, "ok\n");
     assert_eq!(harness.run("banned add clientid --c").1, "ok\n");
-    // The last word is the flag, and the word before it is the client id.
-    assert_eq!(harness.run_json("clients kick --json").1, json!({"result": "ok"}));
+    // The name of an option is a client id only after `--`.
+    assert_eq!(harness.run("clients kick --json -- --json").1, "{\"result\":\"ok\"}\n");
     let requests = harness.requests.lock().clone();
     assert_eq!([&requests[0], &requests[2]], ["DELETE /api/v4/clients/--c", "DELETE /api/v4/clients/--json"]);
     assert!(harness.run("cluster join --force").1.starts_with("cluster join <Node> "), "a flag is not a node");
@@ -380,23 +389,4 @@ fn a_command_takes_less_than_50_ms() {
         began.elapsed()
     });
     assert!(times.any(|took| took < Duration::from_millis(50)));
-}
-
-#[test]
-fn the_reference_page_lists_all_commands() {
-    let data_dir = TempDir::new().expect("a directory");
-    let usage = run_line("help", &node_in(data_dir.path())).1;
-    let rows = usage.lines().filter_map(|line| line.split_once('#'));
-    let mut page = String::from(
-        "# The commands of `emqx_ctl`\n\n\
-         Generated from the tables in `crates/admin/src/ctl/`. `make docs` updates this page.\n\n\
-         With `--json` as the last word the output is one JSON document with the fields of the REST API. A failure is an object \
-         with `error` and `message`.\n\
-         The exit status is 0 for success and `Ignore.`, and 1 for failures, `Not Found.` and a `doctor` that found a fault.\n\n\
-         | command | description |\n|---|---|\n",
-    );
-    for (words, description) in rows {
-        page.push_str(&format!("| `{}` | {} |\n", words.trim(), description.trim()));
-    }
-    check_reference_page("emqx_ctl.md", &page);
 }

@@ -4,132 +4,125 @@ use hyper::Method;
 use platform::format::rfc3339;
 use serde_json::{Value, json};
 
-use super::api_client::percent_encode;
-use super::command::{Command, CommandCall, command_table};
+use super::call::CommandCall;
+use super::command::{Command, command};
 use super::failure::{Failure, Outcome, Refused};
-use super::term::{erlang_atom, escape_control_characters};
-use crate::api::cluster_traces::ClusterTraceJson;
-use crate::api::traces::TraceJson;
-use crate::rest::answer::Done;
+use super::parameter::{argument, seconds};
+use super::term::{erlang_atom, escape_control_characters, fill, pairs, printable};
 
 /// Default duration of a cluster-wide trace, in seconds.
 const SECONDS_DEFAULT: u64 = 900;
 
-pub(super) const COMMANDS: &[Command] = command_table! {
-    "trace list" => list, "List all traces started on local node";
-    "trace start client <ClientId> <File>" => |call| start(call, "clientid"), "Traces for a client on local node; a level may follow";
-    "trace start client <ClientId> <File> <Level>" => |call| start(call, "clientid"), "";
-    "trace stop  client <ClientId>" => |call| stop(call, "clientid"), "Stop tracing for a client on local node";
-    "trace start topic <Topic> <File>" => |call| start(call, "topic"), "Traces for a topic on local node; a level may follow";
-    "trace start topic <Topic> <File> <Level>" => |call| start(call, "topic"), "";
-    "trace stop  topic <Topic>" => |call| stop(call, "topic"), "Stop tracing for a topic on local node";
-    "trace start ip_address <IP> <File>" => |call| start(call, "ip_address"), "Traces for a client ip on local node; a level may follow";
-    "trace start ip_address <IP> <File> <Level>" => |call| start(call, "ip_address"), "";
-    "trace stop  ip_address <IP>" => |call| stop(call, "ip_address"), "Stop tracing for a client ip on local node";
-    "traces list" => list_cluster_traces, "List all cluster traces started";
-    "traces start <Name> client <ClientId>" => |call| start_cluster_trace(call, "clientid"), "Traces for a client in cluster; seconds may follow (900)";
-    "traces start <Name> client <ClientId> <Seconds>" => |call| start_cluster_trace(call, "clientid"), "";
-    "traces start <Name> topic <Topic>" => |call| start_cluster_trace(call, "topic"), "Traces for a topic in cluster; seconds may follow (900)";
-    "traces start <Name> topic <Topic> <Seconds>" => |call| start_cluster_trace(call, "topic"), "";
-    "traces start <Name> ip_address <IP>" => |call| start_cluster_trace(call, "ip_address"), "Traces for a client IP in cluster; seconds may follow (900)";
-    "traces start <Name> ip_address <IP> <Seconds>" => |call| start_cluster_trace(call, "ip_address"), "";
-    "traces stop <Name>" => |call| end_cluster_trace(call, Method::PUT, "/stop", "Stop"), "Stop trace in cluster";
-    "traces delete <Name>" => |call| end_cluster_trace(call, Method::DELETE, "", "Del"), "Delete trace in cluster";
-};
+pub(super) const COMMANDS: &[Command] = &[
+    command("trace list", "List all traces started on local node")
+        .get("log/traces")
+        .columns("type name level file")
+        .text("Trace({type}={name}, level={level}, destination=\"{file}\")"),
+    command("trace start client <ClientId> <File> [Level]", "Traces for a client on local node; a level may follow")
+        .options(&[argument("ClientId").field("name")])
+        .post("log/traces")
+        .fields(r#"{"type":"clientid","level":"all"}"#)
+        .text("trace clientid {ClientId} successfully")
+        .refusal("[error] trace clientid {ClientId}: {cause}"),
+    command("trace stop  client <ClientId>", "Stop tracing for a client on local node")
+        .delete("log/traces/clientid/{ClientId}")
+        .text("stop tracing clientid {ClientId} successfully")
+        .refusal("[error] stop tracing clientid {ClientId}: {cause}"),
+    command("trace start topic <Topic> <File> [Level]", "Traces for a topic on local node; a level may follow")
+        .options(&[argument("Topic").field("name")])
+        .post("log/traces")
+        .fields(r#"{"type":"topic","level":"all"}"#)
+        .text("trace topic {Topic} successfully")
+        .refusal("[error] trace topic {Topic}: {cause}"),
+    command("trace stop  topic <Topic>", "Stop tracing for a topic on local node")
+        .delete("log/traces/topic/{Topic}")
+        .text("stop tracing topic {Topic} successfully")
+        .refusal("[error] stop tracing topic {Topic}: {cause}"),
+    command("trace start ip_address <IP> <File> [Level]", "Traces for a client ip on local node; a level may follow")
+        .options(&[argument("IP").field("name")])
+        .post("log/traces")
+        .fields(r#"{"type":"ip_address","level":"all"}"#)
+        .text("trace ip_address {IP} successfully")
+        .refusal("[error] trace ip_address {IP}: {cause}"),
+    command("trace stop  ip_address <IP>", "Stop tracing for a client ip on local node")
+        .delete("log/traces/ip_address/{IP}")
+        .text("stop tracing ip_address {IP} successfully")
+        .refusal("[error] stop tracing ip_address {IP}: {cause}"),
+    command("traces list", "List all cluster traces started")
+        .get("trace")
+        .columns("name type topic clientid ip_address status start_at end_at")
+        .lines(cluster_trace_line)
+        .empty("Cluster Trace is empty\n"),
+    command(
+        "traces start <Name> client <ClientId> [Seconds]",
+        "Traces for a client in cluster; seconds may follow (900)",
+    )
+    .post("trace")
+    .run(|call| start_cluster_trace(call, "clientid", "ClientId")),
+    command("traces start <Name> topic <Topic> [Seconds]", "Traces for a topic in cluster; seconds may follow (900)")
+        .post("trace")
+        .run(|call| start_cluster_trace(call, "topic", "Topic")),
+    command(
+        "traces start <Name> ip_address <IP> [Seconds]",
+        "Traces for a client IP in cluster; seconds may follow (900)",
+    )
+    .post("trace")
+    .run(|call| start_cluster_trace(call, "ip_address", "IP")),
+    command("traces stop <Name>", "Stop trace in cluster")
+        .put("trace/{Name}/stop")
+        .text("Stop cluster_trace {Name} successfully")
+        .refusal("[error] Stop cluster_trace {Name}: {cause}")
+        .cause(cause),
+    command("traces delete <Name>", "Delete trace in cluster")
+        .delete("trace/{Name}")
+        .text("Del cluster_trace {Name} successfully")
+        .refusal("[error] Del cluster_trace {Name}: {cause}")
+        .cause(cause),
+];
 
-fn list(call: &mut CommandCall<'_>) -> Outcome {
-    let traces: Vec<TraceJson> = call.api.get("/api/v4/log/traces")?;
-    let line = |trace: &TraceJson| {
-        let (name, file) = (escape_control_characters(&trace.name), escape_control_characters(&trace.file));
-        format!("Trace({}={name}, level={}, destination=\"{file}\")\n", trace.kind, trace.level)
+fn cluster_trace_line(trace: &Value) -> String {
+    let subject = printable(&trace[trace["type"].as_str().unwrap_or_default()]);
+    let sizes =
+        Vec::from_iter(pairs(&trace["log_size"]).map(|(node, size)| format!("{} => {size}", erlang_atom(node))));
+    format!(
+        "Trace({}={subject}, {}, LogSize:#{{{}}})\n",
+        fill("{name}: {type}", trace),
+        printable(&trace["status"]),
+        sizes.join(",")
+    )
+}
+
+fn start_cluster_trace(call: &mut CommandCall<'_>, kind: &str, argument: &str) -> Outcome {
+    let read = |text: String| {
+        seconds(&text).ok().filter(|seconds| *seconds <= u64::from(u32::MAX)).ok_or_else(|| {
+            let message = format!("{text} is no number of seconds");
+            Failure::new("bad_parameter", &message)
+                .with_text(format!("[error] {}\n", escape_control_characters(&message)))
+        })
     };
-    call.print(&traces, traces.iter().map(line).collect::<String>())
-}
-
-fn start(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
-    let (name, file) = (call.arg(0), call.arg(1));
-    let level = call.args.get(2).unwrap_or(&"all").to_owned();
-    let body = json!({"type": kind, "name": name, "file": file, "level": level});
-    let trace: TraceJson = call.api.send(Method::POST, "/api/v4/log/traces", Some(body)).map_err(|failure| {
-        failure.with_error_prefix(&format!("trace {kind} {}: ", escape_control_characters(&name)))
-    })?;
-    call.print(&trace, format!("trace {} {} successfully\n", trace.kind, escape_control_characters(&name)))
-}
-
-fn stop(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
-    let path = format!("/api/v4/log/traces/{kind}/{}", percent_encode(&call.arg(0)));
-    let name = escape_control_characters(&call.arg(0));
-    let done: Done = call
-        .api
-        .send(Method::DELETE, &path, None)
-        .map_err(|failure| failure.with_error_prefix(&format!("stop tracing {kind} {name}: ")))?;
-    call.print(&done, format!("stop tracing {kind} {name} successfully\n"))
-}
-
-fn list_cluster_traces(call: &mut CommandCall<'_>) -> Outcome {
-    let traces: Vec<ClusterTraceJson> = call.api.get("/api/v4/trace")?;
-    let line = |trace: &ClusterTraceJson| {
-        let subject =
-            trace.subject.get(&trace.kind).map(|subject| escape_control_characters(subject)).unwrap_or_default();
-        let sizes: Vec<_> =
-            trace.log_size.iter().map(|(node, size)| format!("{} => {size}", erlang_atom(node))).collect();
-        let ClusterTraceJson { name, kind, status, .. } = trace;
-        format!("Trace({name}: {kind}={subject}, {status}, LogSize:#{{{}}})\n", sizes.join(","))
-    };
-    if traces.is_empty() {
-        return call.print(&traces, "Cluster Trace is empty\n");
-    }
-    call.print(&traces, traces.iter().map(line).collect::<String>())
-}
-
-fn start_cluster_trace(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
-    let (name, subject) = (call.arg(0), call.arg(1));
-    let seconds = match call.args.get(2) {
-        None => SECONDS_DEFAULT,
-        Some(text) => {
-            text.parse().ok().filter(|seconds| (1..=u64::from(u32::MAX)).contains(seconds)).ok_or_else(|| {
-                let message = format!("{text} is no number of seconds");
-                Failure::message(
-                    "bad_parameter",
-                    &message,
-                    format!("[error] {}\n", escape_control_characters(&message)),
-                )
-            })?
+    let end_at = rfc3339(platform::Clock::epoch().0 / 1000 + call.value("Seconds").map_or(Ok(SECONDS_DEFAULT), read)?);
+    let body = json!({"name": call.arg("Name"), "type": kind, kind: call.arg(argument), "end_at": end_at});
+    let [name, subject] = ["Name", argument].map(|name| printable(&call.given[name]));
+    match call.api.send::<Value>(Method::POST, &call.request()?.0, Some(body)) {
+        Err(Failure::Refused(it)) => {
+            let cause =
+                if it.error == "ALREADY_EXISTED" { format!("{{already_existed,<<\"{name}\">>}}") } else { cause(&it) };
+            Err(Failure::Refused(it).with_text(format!("[error] Cluster_trace {name} {kind}={subject} {cause}\n")))
         }
-    };
-    let end_at = rfc3339(platform::Clock::epoch().0 / 1000 + seconds);
-    let body = json!({"name": name, "type": kind, kind: subject, "end_at": end_at});
-    let (name, subject) = (escape_control_characters(&name), escape_control_characters(&subject));
-    let done: Done = call
-        .api
-        .send(Method::POST, "/api/v4/trace", Some(body))
-        .map_err(|failure| format_trace_failure(failure, &format!("Cluster_trace {name} {kind}={subject} "), &name))?;
-    call.print(&done, format!("Cluster_trace {kind} {subject} {name} successfully\n"))
-}
-
-/// Stops or deletes a cluster-wide trace.
-fn end_cluster_trace(call: &mut CommandCall<'_>, method: Method, operation: &str, verb: &str) -> Outcome {
-    let name = call.arg(0);
-    let path = format!("/api/v4/trace/{}{operation}", percent_encode(&name));
-    let name = escape_control_characters(&name);
-    let done: Value = call
-        .api
-        .send(method, &path, None)
-        .map_err(|failure| format_trace_failure(failure, &format!("{verb} cluster_trace {name}: "), &name))?;
-    call.print(&done, format!("{verb} cluster_trace {name} successfully\n"))
+        done => call.print(&done?, format!("Cluster_trace {kind} {subject} {name} successfully\n")),
+    }
 }
 
 /// Formats an API error as EMQ X 4.4 does: known errors become Erlang terms.
-fn format_trace_failure(failure: Failure, context: &str, name: &str) -> Failure {
-    let Failure::Refused(Refused { error, message, .. }) = failure else { return failure };
-    let term = match &*error {
+fn cause(Refused { error, message, .. }: &Refused) -> String {
+    match error.as_str() {
         "NOT_FOUND" => "not_found".to_owned(),
-        "ALREADY_EXISTED" => format!("{{already_existed,<<\"{name}\">>}}"),
         "DUPLICATE_CONDITION" => {
-            let other = message.strip_suffix("Duplication Condition").unwrap_or_default();
-            format!("{{duplicate_condition,<<\"{other}\">>}}")
+            format!(
+                "{{duplicate_condition,<<\"{}\">>}}",
+                message.strip_suffix("Duplication Condition").unwrap_or_default()
+            )
         }
-        _ => escape_control_characters(&message),
-    };
-    Failure::message(&error, &message, format!("[error] {context}{term}\n"))
+        _ => escape_control_characters(message),
+    }
 }

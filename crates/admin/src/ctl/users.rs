@@ -14,153 +14,126 @@ use hyper::Method;
 use management::access::user_import::ImportedUsers;
 use serde_json::{Value, json};
 
-use super::api_client::percent_encode;
-use super::command::{Command, CommandCall, command_table};
-use super::failure::{Failure, Outcome};
-use super::options::{self, Parameter};
+use super::call::CommandCall;
+use super::command::{Command, command};
+use super::failure::{Failure, NOT_FOUND, Outcome, invalid_options};
+use super::parameter::{Parameter, argument, flag, option};
 use super::term::escape_control_characters;
 use crate::api::acl::AclRule;
-use crate::api::users::UserJson;
 use crate::rest::answer::Done;
 
 const CLIENT_IDS: &str = "/api/v4/auth_clientid";
 const USERNAMES: &str = "/api/v4/auth_username";
 
-const IMPORT_OPTIONS: [Parameter; 5] = [
-    Parameter::text("as", "-a", "--as"),
-    Parameter::text("group", "-g", "--group"),
-    Parameter::text("type", "-t", "--type"),
-    Parameter::text("hash", "-H", "--hash"),
-    Parameter::text("generate", "-G", "--generate"),
+const GROUP: Parameter = option("group", "GROUP", "among the users of a zone's user_group").in_query();
+const PLATFORM: Parameter =
+    flag("platform", "the client may use the topics of all tenants").field("is_platform").excludes("tenant");
+const NEW_PASSWORD: Parameter = argument("NewPassword").field("password");
+const SUPERUSER: &str = r#"{"is_superuser":true}"#;
+const NO_SUPERUSER: &str = r#"{"is_superuser":false}"#;
+
+pub(super) const COMMANDS: &[Command] = &[
+    list("users list", "List username auth rules").options(&[GROUP]),
+    change("users add <Username> <Password>", "Add username auth rule").options(&[GROUP, PLATFORM]).post(USERNAMES),
+    change(
+        "users add <Username> --generate",
+        "Add a user with a random password, and print that. --generate also works with update and scram",
+    )
+    .options(&[GROUP, PLATFORM])
+    .post(USERNAMES)
+    .run(generate),
+    update("users update <Username> <NewPassword>", "Update username auth rule").options(&[NEW_PASSWORD, GROUP]),
+    update("users update <Username> --generate", "").options(&[GROUP]).run(generate),
+    delete("users del <Username>", "Delete username auth rule").options(&[GROUP]),
+    update("users scram <Username> <NewPassword>", "Change a password, and allow authentication by SCRAM")
+        .fields(r#"{"scram":true}"#),
+    update("users scram <Username> --generate", "").fields(r#"{"scram":true}"#).run(generate),
+    update("users superuser <Username> on", "Let a user do everything, whatever the ACL says").fields(SUPERUSER),
+    update("users superuser <Username> off", "Let the ACL apply to a user again").fields(NO_SUPERUSER),
+    command("users import --cancel", "Cancel the imports of users that run on this node")
+        .delete("auth_import")
+        .text("Cancelled {cancelled} imports."),
+    command("users import <File>", "Import a CSV or JSON file of users, or users and acls of an export of EMQ X 4.4")
+        .options(&[
+            flag("overwrite", "replace the users that exist"),
+            flag("dry-run", "only check and count"),
+            option("as", "clientid", "the names are client ids").short('a'),
+            option("group", "GROUP", "into a zone's user_group").short('g'),
+            option("type", "plain|hash", "the form of the passwords").short('t'),
+            option("hash", "SCHEME", "the scheme of the hashes").short('H'),
+            option("generate", "NEWFILE", "make random passwords for a file of names, and write them there").short('G'),
+        ])
+        .post("auth_import")
+        .run(import),
+    list("user list", "List username auth rules"),
+    change("user add <Username> <Password>", "Add username auth rule").options(&[PLATFORM]).post(USERNAMES),
+    change("user add <Username> --generate", "").options(&[PLATFORM]).post(USERNAMES).run(generate),
+    update("user update <Username> <NewPassword>", "Update username auth rule"),
+    update("user update <Username> --generate", "").run(generate),
+    delete("user delete <Username>", "Delete username auth rule"),
+    delete("user del <Username>", ""),
+    list("clientid list", "List clientid auth rules").list(CLIENT_IDS),
+    change("clientid add <ClientId> <Password>", "Add clientid auth rule").options(&[PLATFORM]).post(CLIENT_IDS),
+    change("clientid add <ClientId> --generate", "").options(&[PLATFORM]).post(CLIENT_IDS).run(generate),
+    update("clientid update <ClientId> <NewPassword>", "Update clientid auth rule").put(ONE_CLIENT_ID),
+    update("clientid update <ClientId> --generate", "").put(ONE_CLIENT_ID).run(generate),
+    change("clientid delete <ClientId>", "Delete clientid auth rule").delete(ONE_CLIENT_ID),
+    change("clientid del <ClientId>", "").delete(ONE_CLIENT_ID),
+    change("clientid superuser <ClientId> on", "Let a client id do everything, whatever the ACL says")
+        .put(ONE_CLIENT_ID)
+        .fields(SUPERUSER),
+    change("clientid superuser <ClientId> off", "Let the ACL apply to a client id again")
+        .put(ONE_CLIENT_ID)
+        .fields(NO_SUPERUSER),
 ];
 
-pub(super) const COMMANDS: &[Command] = command_table! {
-    "users list" => |call| list(call, USERNAMES), "List username auth rules";
-    "users add <Username> <Password>" => |call| add(call, USERNAMES), "Add username auth rule. Options: --tenant NAME, or --platform for a client that may use the topics of all tenants";
-    "users add <Username> --generate" => |call| add(call, USERNAMES), "Add a user with a random password, and print that. --generate also works with update and scram";
-    "users update <Username> <NewPassword>" => |call| update(call, USERNAMES), "Update username auth rule";
-    "users del <Username>" => |call| delete(call, USERNAMES), "Delete username auth rule";
-    "users list --group <Group>" => |call| in_group(call, list), "List the users of a zone's user_group. --group also works at the end of add, update and del";
-    "users add <Username> <Password> --group <Group>" => |call| in_group(call, add), "";
-    "users update <Username> <NewPassword> --group <Group>" => |call| in_group(call, update), "";
-    "users del <Username> --group <Group>" => |call| in_group(call, delete), "";
-    "users scram <Username> <NewPassword>" => set_scram_password, "Change a password, and allow authentication by SCRAM";
-    "users superuser <Username> on" => |call| set_superuser(call, USERNAMES, true), "Let a user do everything, whatever the ACL says";
-    "users superuser <Username> off" => |call| set_superuser(call, USERNAMES, false), "Let the ACL apply to a user again";
-    "users import --cancel" => import_job::cancel_all, "Cancel the imports of users that run on this node";
-    "users import <File> [Options]" => import, "Import a CSV or JSON file of users, or users and acls of an export of EMQ X 4.4. Options for a file of users: --overwrite, --dry-run, --as clientid, --group NAME, --type plain|hash, --hash SCHEME, --generate NEWFILE (random passwords for a file of names)";
-    "user list" => |call| list(call, USERNAMES), "List username auth rules";
-    "user add <Username> <Password>" => |call| add(call, USERNAMES), "Add username auth rule";
-    "user update <Username> <NewPassword>" => |call| update(call, USERNAMES), "Update username auth rule";
-    "user delete <Username>" => |call| delete(call, USERNAMES), "Delete username auth rule";
-    "user del <Username>" => |call| delete(call, USERNAMES), "";
-    "clientid list" => |call| list(call, CLIENT_IDS), "List clientid auth rules";
-    "clientid add <ClientId> <Password>" => |call| add(call, CLIENT_IDS), "Add clientid auth rule";
-    "clientid update <ClientId> <NewPassword>" => |call| update(call, CLIENT_IDS), "Update clientid auth rule";
-    "clientid delete <ClientId>" => |call| delete(call, CLIENT_IDS), "Delete clientid auth rule";
-    "clientid del <ClientId>" => |call| delete(call, CLIENT_IDS), "";
-    "clientid superuser <ClientId> on" => |call| set_superuser(call, CLIENT_IDS, true), "Let a client id do everything, whatever the ACL says";
-    "clientid superuser <ClientId> off" => |call| set_superuser(call, CLIENT_IDS, false), "Let the ACL apply to a client id again";
-};
+const ONE_CLIENT_ID: &str = "auth_clientid/{ClientId}";
 
-/// Runs a command for the users of the group that its last argument names.
-fn in_group(call: &mut CommandCall<'_>, run: fn(&mut CommandCall<'_>, &str) -> Outcome) -> Outcome {
-    let group = percent_encode(call.args.pop().unwrap_or_default());
-    run(call, &format!("{USERNAMES}?group={group}"))
+const fn list(words: &'static str, description: &'static str) -> Command {
+    command(words, description)
+        .list(USERNAMES)
+        .columns("username clientid tenant is_superuser is_platform created_at")
+        .lines(|user| {
+            escape_control_characters(user["username"].as_str().or(user["clientid"].as_str()).unwrap_or("")) + "\n"
+        })
 }
 
-/// Returns the path of one user of a list, with the query of that list.
-fn path_of_user(list: &str, name: &str) -> String {
-    let (path, query) = list.split_at(list.find('?').unwrap_or(list.len()));
-    format!("{path}/{}{query}", percent_encode(name))
-}
-
-fn list(call: &mut CommandCall<'_>, path: &str) -> Outcome {
-    call.print_list(path, |user: &UserJson| {
-        let name = user.username.as_ref().or(user.clientid.as_ref());
-        format!("{}\n", escape_control_characters(name.map_or("", String::as_str)))
+/// Begins the row of a change, whose refusals have the texts of 4.4.
+const fn change(words: &'static str, description: &'static str) -> Command {
+    command(words, description).missing(NOT_FOUND).cause(|it| match it.error.as_str() {
+        "existed" | "noexisted" => it.error.clone(),
+        _ => escape_control_characters(&it.message),
     })
 }
 
-fn add(call: &mut CommandCall<'_>, path: &str) -> Outcome {
-    let body = if call.login.is_platform { json!({"is_platform": true}) } else { json!({}) };
-    set_password(call, Method::POST, path, body)
+const fn update(words: &'static str, description: &'static str) -> Command {
+    change(words, description).options(&[NEW_PASSWORD]).put("auth_username/{Username}")
 }
 
-fn update(call: &mut CommandCall<'_>, path: &str) -> Outcome {
-    set_password(call, Method::PUT, path, json!({}))
+const fn delete(words: &'static str, description: &'static str) -> Command {
+    change(words, description).delete("auth_username/{Username}")
 }
 
-fn set_scram_password(call: &mut CommandCall<'_>) -> Outcome {
-    set_password(call, Method::PUT, USERNAMES, json!({"password": null, "scram": true}))
-}
-
-/// Adds the name and the password of the command to a request, and sends it. With `--generate` the password has 128 random bits,
-/// and is the only output, so that a script can take it.
-fn set_password(call: &mut CommandCall<'_>, method: Method, list: &str, mut body: Value) -> Outcome {
-    let (name, given) = match call.args[..] {
-        [name] | [name, "--generate"] | ["--generate", name] => (name.to_owned(), None),
-        _ => (call.arg(0), Some(call.arg(1))),
-    };
-    let password = given.clone().unwrap_or_else(|| format!("{:032x}", u128::from_ne_bytes(platform::random::bytes())));
-    let path = if method == Method::POST {
-        body["username"] = name.as_str().into();
-        list.to_owned()
-    } else {
-        path_of_user(list, &name)
-    };
-    body["password"] = password.as_str().into();
-    if given.is_some() {
-        return send_access_change(call, method, &path, Some(body));
-    }
-    body["password_is_random"] = true.into();
-    let done: Done = call.api.send(method, &path, Some(body)).map_err(with_text_of_4_4)?;
-    let kind = if list == CLIENT_IDS { "clientid" } else { "username" };
+/// Sets a password of 128 random bits. It is the only output, so that a script can take it.
+fn generate(call: &mut CommandCall<'_>) -> Outcome {
+    let password = format!("{:032x}", u128::from_ne_bytes(platform::random::bytes()));
+    let (path, body) = call.request()?;
+    let mut body = body.unwrap_or_default();
+    (body["password"], body["password_is_random"]) = (password.as_str().into(), true.into());
+    let done: Done = call.api.send(call.command.method.into(), &path, Some(body))?;
+    let (kind, name) = call.value("ClientId").map_or_else(|| ("username", call.arg("Username")), |id| ("clientid", id));
     call.print(&json!({"result": done.result, kind: name, "password": password}), format!("{password}\n"))
 }
 
-fn set_superuser(call: &mut CommandCall<'_>, path: &str, is_superuser: bool) -> Outcome {
-    let path = format!("{path}/{}", percent_encode(&call.arg(0)));
-    send_access_change(call, Method::PUT, &path, Some(json!({"is_superuser": is_superuser})))
-}
-
-fn delete(call: &mut CommandCall<'_>, path: &str) -> Outcome {
-    let path = path_of_user(path, &call.arg(0));
-    send_access_change(call, Method::DELETE, &path, None)
-}
-
-/// Requests a change of users, ACL rules or bans. Refusals get the texts of 4.4.
-pub(super) fn send_access_change(
-    call: &mut CommandCall<'_>,
-    method: Method,
-    path: &str,
-    body: Option<Value>,
-) -> Outcome {
-    let done: Done = call.api.send(method, path, body).map_err(with_text_of_4_4)?;
-    call.print(&done, "ok\n")
-}
-
-fn with_text_of_4_4(failure: Failure) -> Failure {
-    match failure {
-        Failure::Refused(refused) if ["existed", "noexisted"].contains(&refused.error.as_str()) => {
-            Failure::message(&refused.error, &refused.message, format!("Error: {}\n", refused.error))
-        }
-        failure => failure.with_short_not_found(),
-    }
-}
-
 fn unreadable(file: &str, reason: &str) -> Failure {
-    Failure::message("bad_file", reason, format!("Error: {file} cannot be imported: {reason}\n"))
+    Failure::new("bad_file", format!("{file} cannot be imported: {reason}"))
 }
 
 fn import(call: &mut CommandCall<'_>) -> Outcome {
-    let file = call.arg(0);
+    let file = call.arg("File");
     let bytes = std::fs::read(&file).map_err(|why| unreadable(&file, &why.to_string()))?;
-    if call.args.len() == 1 && !is_table(&file, &bytes) {
-        import_export(call, &bytes)
-    } else {
-        import_table(call, &bytes)
-    }
+    let has_options = call.command.options.iter().any(|option| call.value(option.name).is_some());
+    if has_options || is_table(&file, &bytes) { import_table(call, &bytes) } else { import_export(call, &bytes) }
 }
 
 /// True if the file is meant as a table of users. Any other file gets the messages about an export.
@@ -173,19 +146,16 @@ fn is_table(file: &str, bytes: &[u8]) -> bool {
 }
 
 fn import_table(call: &mut CommandCall<'_>, bytes: &[u8]) -> Outcome {
-    let (file, words) = (call.arg(0), call.args.get(1..).unwrap_or_default());
-    let (flags, words): (Vec<&str>, Vec<&str>) =
-        words.iter().partition(|word| ["--overwrite", "--dry-run"].contains(word));
-    let mut body = options::parse(&words, &[], &IMPORT_OPTIONS)?;
+    let (file, target) = (call.take("File").unwrap_or_default(), call.take("generate"));
+    let mut body = call.request()?.1.unwrap_or_default();
     if bytes.len() > user_file::BYTES_MAX {
         return Err(unreadable(&file, &format!("it is larger than {} MB; split it", user_file::BYTES_MAX >> 20)));
     }
-    let is_dry_run = flags.contains(&"--dry-run");
-    (body["overwrite"], body["dry_run"]) = (flags.contains(&"--overwrite").into(), is_dry_run.into());
-    (body["filename"], body["content_base64"]) = (file.into(), BASE64_STANDARD.encode(bytes).into());
-    let done = match body.as_object_mut().and_then(|fields| fields.remove("generate")) {
-        Some(Value::String(target)) => import_with_new_passwords(call, body, &target)?,
-        _ => import_job::run(call, body)?,
+    let is_dry_run = call.flag("dry-run");
+    (body["filename"], body["content_base64"]) = (file.as_str().into(), BASE64_STANDARD.encode(bytes).into());
+    let done = match target {
+        Some(target) => import_with_new_passwords(call, body, &file, &target)?,
+        None => import_job::run(call, body)?,
     };
     let ImportedUsers { added, overwritten, kept, notes, .. } = &done;
     let verb = if is_dry_run { "Would import" } else { "Imported" };
@@ -200,14 +170,14 @@ fn import_table(call: &mut CommandCall<'_>, bytes: &[u8]) -> Outcome {
 fn import_with_new_passwords(
     call: &mut CommandCall<'_>,
     mut body: Value,
+    file: &str,
     target: &str,
 ) -> Result<ImportedUsers, Failure> {
     if target.starts_with('-') || body.get("type").or(body.get("hash")).is_some() {
-        return Err(options::invalid_options("--generate needs the name of a new file, and neither --type nor --hash"));
+        return Err(invalid_options("--generate needs the name of a new file, and neither --type nor --hash"));
     }
-    let unwritable = |why: String| {
-        Failure::message("bad_file", &why, format!("Error: {target} cannot be written: {why}. No user is imported.\n"))
-    };
+    let unwritable =
+        |why: String| Failure::new("bad_file", format!("{target} cannot be written: {why}. No user is imported."));
     if Path::new(target).symlink_metadata().is_ok() {
         return Err(unwritable("it exists, and may have passwords that are in use".into()));
     }
@@ -220,7 +190,7 @@ fn import_with_new_passwords(
     }
     let content = serde_json::to_vec(&users).map_err(std::io::Error::from)?;
     if content.len() > user_file::BYTES_MAX {
-        return Err(unreadable(&call.arg(0), "with its passwords it is too large; split it"));
+        return Err(unreadable(file, "with its passwords it is too large; split it"));
     }
     plan.notes.extend(password_file::write(Path::new(target), &users).map_err(|why| unwritable(why.to_string()))?);
     (body["names_only"], body["password_is_random"]) = (false.into(), true.into());
@@ -239,7 +209,7 @@ fn import_with_new_passwords(
 
 /// Imports users and ACL rules from a file of 4.4's `emqx_ctl data export`.
 fn import_export(call: &mut CommandCall<'_>, bytes: &[u8]) -> Outcome {
-    let file = call.arg(0);
+    let file = call.arg("File");
     let error = |reason: String| unreadable(&file, &reason);
     let text = text_file::decode(bytes, None).map_err(error)?;
     let data = ImportedData::from_export(&text).map_err(|why| error(why.to_string()))?;

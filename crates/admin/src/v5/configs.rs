@@ -20,7 +20,8 @@ use super::rebalance::is_operator;
 use super::rules::{self, LoadMode};
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::ctl::api_client::percent_encode;
-use crate::ctl::command::{Command, CommandCall, command_table};
+use crate::ctl::call::CommandCall;
+use crate::ctl::command::{Command, command};
 use crate::ctl::conf;
 use crate::ctl::failure::{Failure, Outcome};
 
@@ -35,17 +36,20 @@ pub(super) const ROUTES: &[Route] = route_table! {
     POST "configs/load" Administrator load, "Serves `emqx ctl conf load`, only on the Unix socket.";
 };
 
-pub(super) const COMMANDS: &[Command] = command_table! {
-    "conf show" => show_command, "Show the settings as HOCON";
-    "conf show --cluster" => conf::show_cluster_values, "Show the values that are set for the cluster";
-    "conf show <Prefix>" => show_command, "Show one section of the settings as HOCON";
-    "conf show_keys" => show_sections, "List the sections of the settings";
-    "conf load --merge <File>" => |call| load_command(call, false), "Lay a HOCON file over the settings of all nodes";
-    "conf load --replace <File>" => |call| load_command(call, true), "Replace the sections that a HOCON file has, on all nodes";
-    "conf load <File>" => |call| load_command(call, false), "";
-    "conf reload --merge" => reload_command, "";
-    "conf reload --replace" => reload_command, "";
-};
+pub(super) const COMMANDS: &[Command] = &[
+    command("conf show", "Show the settings as HOCON").run(show_command),
+    command("conf show <Key>", "Show one section of the settings as HOCON").run(show_command),
+    command("conf show_keys", "List the sections of the settings").run(show_sections),
+    command("conf load --merge <File>", "Lay a HOCON file over the settings of all nodes").post(LOAD).run(load_command),
+    command("conf load --replace <File>", "Replace the sections that a HOCON file has, on all nodes")
+        .post(LOAD)
+        .run(load_command),
+    command("conf load <File>", "").post(LOAD).run(load_command),
+    conf::change("conf reload --merge", "").post("settings/reload"),
+    conf::change("conf reload --replace", "").post("settings/reload"),
+];
+
+const LOAD: &str = "/api/v5/configs/load";
 
 #[derive(Serialize, Deserialize)]
 struct LoadBody {
@@ -190,7 +194,7 @@ async fn apply(admin: &Admin, request: &Request, layer: Tree, overlay: Overlay) 
 }
 
 fn show_command(call: &mut CommandCall<'_>) -> Outcome {
-    let text = call.api.v5_text(Method::GET, &format!("configs?key={}", percent_encode(&call.arg(0))), "")?;
+    let text = call.api.v5_text(Method::GET, &format!("configs?key={}", percent_encode(&call.arg("Key"))), "")?;
     let document = hocon::parse(&text, "the answer").map_err(Failure::invalid_answer)?.to_json();
     call.print(&document, text + "\n")
 }
@@ -202,18 +206,14 @@ fn show_sections(call: &mut CommandCall<'_>) -> Outcome {
     call.print(&sections, sections.join("\n") + "\n")
 }
 
-fn load_command(call: &mut CommandCall<'_>, replace: bool) -> Outcome {
-    let file = call.arg(0);
+fn load_command(call: &mut CommandCall<'_>) -> Outcome {
+    let (file, replace) = (call.arg("File"), call.flag("replace"));
     let text = config::text_file::read(Path::new(&file), Some('#')).map_err(|why| {
         let message = format!("{file} cannot be read: {why}");
-        Failure::message("bad_parameter", &message, format!("Error: {message}\n"))
+        Failure::new("bad_parameter", message)
     })?;
     let notes: Vec<String> =
         call.api.v5(Method::POST, "configs/load", Some(json!(LoadBody { file: file.clone(), text, replace })))?;
     let lines: String = notes.iter().map(|note| format!("WARNING: {note}\n")).collect();
     call.print(&notes, format!("{lines}load {file} on cluster ok\n"))
-}
-
-fn reload_command(call: &mut CommandCall<'_>) -> Outcome {
-    conf::send_and_print_report(call, Method::POST, "/api/v4/settings/reload", json!({}))
 }

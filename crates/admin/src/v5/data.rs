@@ -13,8 +13,9 @@ use serde_json::{Map, Value};
 use super::time::rfc3339;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::data::{self, refusal};
-use crate::ctl::command::{Command, CommandCall, command_table};
-use crate::ctl::data::{JOB_TIMEOUT, import_and_say};
+use crate::ctl::call::CommandCall;
+use crate::ctl::command::{Command, command};
+use crate::ctl::data::{IMPORT, JOB_TIMEOUT};
 use crate::ctl::failure::{Failure, Outcome};
 
 pub(super) const ROUTES: &[Route] = route_table! {
@@ -26,11 +27,19 @@ pub(super) const ROUTES: &[Route] = route_table! {
     DELETE "data/files/{filename}" Administrator delete, "Deletes an archive.";
 };
 
-pub(super) const COMMANDS: &[Command] = command_table! {
-    "data export" => export_command, "Export data";
-    "data export --dir <Dir>" => export_command, "Export data, and move the archive to a directory";
-    "data import <File>" => |call| import_and_say(call, "Data has been imported successfully."), "Import a backup or an export";
-};
+pub(super) const COMMANDS: &[Command] = &[
+    EXPORT,
+    Command {
+        words: "data export --dir <Dir>",
+        description: "Export data, and move the archive to a directory",
+        ..EXPORT
+    },
+    Command { description: "Import a backup or an export", options: &[], ..IMPORT }
+        .run(|call| crate::ctl::data::import(call, "Data has been imported successfully.")),
+];
+
+const EXPORT: Command =
+    command("data export", "Export data").post("/api/v5/data/export").columns("node filename size").run(export_command);
 
 #[derive(Serialize, Deserialize)]
 struct FileJson {
@@ -129,7 +138,7 @@ fn export_command(call: &mut CommandCall<'_>) -> Outcome {
     call.api.set_change_timeout(JOB_TIMEOUT);
     let file: FileJson = call.api.v5(Method::POST, "data/export", None)?;
     let mut path = call.api.data_dir().join("backup").join(&file.filename);
-    if let Some(dir) = call.args.first().map(Path::new) {
+    if let Some(dir) = call.value("Dir").as_deref().map(Path::new) {
         let (from, to) = (path, dir.join(&file.filename));
         let moved = std::fs::create_dir_all(dir)
             .and_then(|()| std::fs::copy(&from, &to))
@@ -138,7 +147,7 @@ fn export_command(call: &mut CommandCall<'_>) -> Outcome {
             .and_then(|()| std::fs::remove_file(&from));
         moved.map_err(|error| {
             let why = format!("{} cannot be moved to {}: {error}", from.display(), dir.display());
-            Failure::message("failed", &why, format!("{why}\n"))
+            Failure::bare("failed", &why)
         })?;
         path = to;
     }

@@ -1,6 +1,6 @@
 //! Rules, the commands `rules`, and the sections of the rule engine as a whole.
 
-mod ctl;
+pub(super) mod ctl;
 pub(super) mod documents;
 pub(super) mod metrics;
 pub(super) mod storing;
@@ -22,7 +22,6 @@ use serde_json::{Map, Value, json};
 use super::time::rfc3339_ms;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::rules::reset_counters;
-use crate::ctl::command::{Command, command_table};
 use documents::{Section, all_documents, merge, reads_source, rule_document, topics, without};
 
 pub(super) const ROUTES: &[Route] = route_table! {
@@ -34,11 +33,6 @@ pub(super) const ROUTES: &[Route] = route_table! {
     GET "rules/{id}/metrics" Viewer show_metrics, "Returns the counters of a rule.";
     PUT "rules/{id}/metrics/reset" Operator reset_metrics, "Sets the counters of a rule to 0.";
     POST "rule_test" Administrator test, "Runs sql on the event in context.";
-};
-
-pub(super) const COMMANDS: &[Command] = command_table! {
-    "rules list" => ctl::list, "List the rules";
-    "rules show <RuleId>" => ctl::show, "Show a rule";
 };
 
 /// The fields of an answer that a client may send back, and that no request sets.

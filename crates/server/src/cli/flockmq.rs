@@ -4,7 +4,7 @@ use std::io::{self, BufRead, BufReader};
 use std::os::fd::OwnedFd;
 use std::process::ExitCode;
 
-use admin::ctl::flockmq::{self, SERVER_OPTIONS};
+use admin::ctl::flockmq::{self, SERVER_VARIABLE};
 use config::Settings;
 use node::ready::StartupReporter;
 use platform::product::{PRODUCT, VERSION};
@@ -29,8 +29,9 @@ const COMPLETIONS: [(&str, &str); 3] = [
     (
         "bash",
         r#"_flockmq() {
-	mapfile -t COMPREPLY < <(compgen -W "$("$1" __complete "${COMP_WORDS[@]:1:COMP_CWORD-1}")" -- "$2")
-	[[ $2 == -* || ${COMPREPLY[0]:-} != -* ]] || COMPREPLY=()
+	local unwanted='-*'
+	[[ $2 != -* ]] || unwanted=
+	mapfile -t COMPREPLY < <(compgen -W "$("$1" __complete "${COMP_WORDS[@]:1:COMP_CWORD-1}")" -X "$unwanted" -- "$2")
 }
 complete -o default -F _flockmq flockmq"#,
     ),
@@ -42,17 +43,29 @@ _flockmq() {
 	[[ $PREFIX == -* ]] || next=(${next:#-*})
 	compadd -a next || _files
 }
-if [[ $funcstack[1] == _flockmq ]]; then _flockmq; else compdef _flockmq flockmq; fi"#,
+_flockmq_register() {
+	(( $+functions[compdef] )) || { autoload -Uz compinit && compinit -i; }
+	compdef _flockmq flockmq
+	precmd_functions=(${precmd_functions:#_flockmq_register})
+}
+# A later compinit forgets all completions, so the first prompt registers this one again.
+if [[ $funcstack[1] == _flockmq ]]; then _flockmq; else _flockmq_register; precmd_functions+=(_flockmq_register); fi"#,
     ),
-    ("fish", "complete -c flockmq -a '(flockmq __complete (commandline -opc)[2..])'"),
+    (
+        "fish",
+        r#"complete -c flockmq -a '(flockmq __complete (commandline -opc)[2..] | string match -v -- "-*")'
+complete -c flockmq -n 'string match -q -- "-*" (commandline -ct)' -a '(flockmq __complete (commandline -opc)[2..])'"#,
+    ),
 ];
 
 pub(super) fn main(install: &Installation, node: RunNodeFn, commit: &str, words: &[String]) -> ExitCode {
     let is_help = |word: &str| ["help", "--help", "-h"].contains(&word);
+    let is_version_5 = install.environment.has_front_end();
     match Vec::from_iter(words.iter().map(String::as_str))[..] {
-        [] => succeed(&flockmq::overview()),
-        [word] if is_help(word) => succeed(&flockmq::overview()),
-        [word, group, ..] if is_help(word) => main(install, node, commit, &[group.to_owned(), "--help".to_owned()]),
+        [word, group, ..] if is_help(word) && !is_help(group) => {
+            let subject = if texts::is_command(group) { &words[1..2] } else { &words[1..] };
+            main(install, node, commit, &[subject, &["--help".to_owned()]].concat())
+        }
         ["run"] => run(install, node),
         ["run", word] if is_help(word) => succeed(RUN_HELP),
         ["run", ..] => fail(&format!("flockmq run takes no arguments.\n\n{RUN_HELP}")),
@@ -62,17 +75,16 @@ pub(super) fn main(install: &Installation, node: RunNodeFn, commit: &str, words:
             None => fail(COMPLETIONS_HELP),
         },
         ["__complete", "completions"] => succeed(&COMPLETIONS.map(|(shell, _)| shell).join("\n")),
-        ["__complete", ..] => succeed(&flockmq::complete(&words[1..]).join("\n")),
+        ["__complete", ..] => succeed(&flockmq::complete(&words[1..], is_version_5).join("\n")),
         ["ctl", ..] => main(install, node, commit, &words[1..]),
-        ["stop" | "restart" | "reboot" | "ping" | "pid"] if std::env::var_os(SERVER_OPTIONS[0].1).is_some() => {
+        ["stop" | "restart" | "reboot" | "ping" | "pid"] if std::env::var_os(SERVER_VARIABLE).is_some() => {
             fail("This command acts only on the node of this machine, but FLOCKMQ_SERVER names another one. Unset it.")
         }
         [first, ..] if texts::is_command(first) || first == serve::SERVE => {
             run_node_command(install, node, commit, words)
         }
         _ => {
-            let (mut out, mut err, is_version_5) =
-                (io::stdout().lock(), io::stderr(), install.environment.has_front_end());
+            let (mut out, mut err) = (io::stdout().lock(), io::stderr());
             ExitCode::from(flockmq::run(words, &install.controlled_node(), is_version_5, &mut out, &mut err))
         }
     }

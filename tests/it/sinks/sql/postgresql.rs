@@ -125,7 +125,7 @@ fn a_resend_uses_the_corrected_statement_or_says_why_it_cannot() {
         let mut rule = data(&node, "GET rules/r", Value::Null);
         rule["actions"][0]["params"]["sql"] = sql.into();
         data(&node, "PUT rules/r", json!({"actions": rule["actions"]}));
-        node.ctl(&["rules", "dead-letters", "r", "resend"]).ok().contains("it has other placeholders")
+        node.ctl(&["rules", "dead-letters", "r", "resend"]).err.contains("it has other placeholders")
     };
     assert!(resend_with("insert into t (small) values (${clientid})"));
     assert!(resend_with("insert into t (small, large) values (${clientid}, ${item})"));

@@ -3,10 +3,8 @@
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
-use hyper::Method;
-
 use crate::api::durable::{Division, NodeDurable};
-use crate::ctl::command::CommandCall;
+use crate::ctl::call::CommandCall;
 use crate::ctl::failure::{Failure, Outcome};
 
 const STATUS: &str = "/api/v4/durable_sessions";
@@ -20,31 +18,20 @@ const CONSEQUENCES: &str = "This divides the replicated sessions into twelve gro
 There is no way back: the groups cannot be united, and earlier releases can neither join this cluster nor open its data.
 ";
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Consent {
-    Ask,
-    Given,
-}
-
-pub(super) fn divide(call: &mut CommandCall<'_>, consent: Consent) -> Outcome {
+pub(super) fn divide(call: &mut CommandCall<'_>) -> Outcome {
     let (nodes, _) = call.api.get_from_all_nodes::<NodeDurable>(STATUS)?;
     let is_divided = nodes.iter().filter_map(|node| node.sessions.replica.as_ref()).any(|it| !it.groups.is_empty());
-    if consent == Consent::Ask && !is_divided {
+    if !call.api.has_consent && !is_divided {
         ask(call)?;
     }
-    let division: Division =
-        call.api.send(Method::POST, "/api/v4/durable_sessions/divide", None).map_err(|failure| match failure {
-            Failure::Refused(it) => {
-                Failure::message(&it.error, &it.message, format!("Nothing has been changed: {}\n", it.message))
-            }
-            other => other,
-        })?;
+    let division: Division = call.send()?;
     wait_for_nodes(call, &division.nodes)?;
     let text = match division.had_begun {
         true => "The sessions are already divided into twelve groups.\n",
-        false => {
-            "The sessions are divided into twelve groups. `emqx_ctl durable status` shows how their replicas move.\n"
-        }
+        false => &format!(
+            "The sessions are divided into twelve groups. `{} durable status` shows how their replicas move.\n",
+            call.program.name()
+        ),
     };
     call.print(&division, text)
 }
@@ -52,7 +39,7 @@ pub(super) fn divide(call: &mut CommandCall<'_>, consent: Consent) -> Outcome {
 fn ask(call: &mut CommandCall<'_>) -> Outcome {
     let refusal = "Nothing has been changed. To divide the sessions, repeat the command with --yes.";
     if call.json || cfg!(test) || !io::stdin().is_terminal() {
-        return Err(Failure::message("not_confirmed", refusal, format!("{CONSEQUENCES}{refusal}\n")));
+        return Err(Failure::new("not_confirmed", refusal).with_report(CONSEQUENCES.to_owned()));
     }
     write!(call.out, "{CONSEQUENCES}Divide the sessions? Type yes: ")?;
     call.out.flush()?;
@@ -60,7 +47,7 @@ fn ask(call: &mut CommandCall<'_>) -> Outcome {
     io::stdin().read_line(&mut answer)?;
     match answer.trim() {
         "yes" => Ok(()),
-        _ => Err(Failure::message("not_confirmed", refusal, "Nothing has been changed.\n")),
+        _ => Err(Failure::new("not_confirmed", "Nothing has been changed.")),
     }
 }
 
@@ -110,5 +97,5 @@ fn unfinished(state: &str) -> Failure {
     let message = format!(
         "The division has not ended: {state}. Once begun, it goes on by itself, also after a restart. Repeat the command to wait for it."
     );
-    Failure::message("not_finished", &message, format!("{message}\n"))
+    Failure::new("not_finished", message)
 }

@@ -4,7 +4,6 @@ use std::fmt::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use hyper::Method;
 use management::manifest::owners::check_set_name;
 use management::manifest::plan::{ChangeKind, EntryChange, Report};
 use management::manifest::progress::Progress;
@@ -12,40 +11,38 @@ use management::manifest::run;
 use serde_json::{Value, json};
 
 use super::files::{self, Fault, Files, Secrets};
-use crate::ctl::api_client::percent_encode;
-use crate::ctl::command::{Command, CommandCall, command_table};
-use crate::ctl::failure::{Failure, FailureMessage, Outcome};
-use crate::ctl::options::{self, Parameter, invalid_options};
+use crate::ctl::call::CommandCall;
+use crate::ctl::command::{Command, command};
+use crate::ctl::failure::{Failure, Outcome, invalid_options};
+use crate::ctl::parameter::{flag, option};
 use crate::ctl::term::escape_control_characters;
 
 /// A million passwords need hours of slow hashes.
 const RUN_LIMIT: Duration = Duration::from_secs(24 * 3_600);
 /// Number of lines for one kind of change in one section. `--json` has all.
 const LINES_MAX: usize = 40;
-const FLAGS: [&str; 6] = ["--dry-run", "--prune", "--yes", "--exit-code", "--check", "--no-secrets"];
 
-pub const COMMANDS: &[Command] = command_table! {
-    "apply --schema" => schema, "Print the JSON Schema of the files, for editors";
-    "apply --forget <Name>" => forget, "End the ownership of a set whose files are gone or renamed; its entries stay";
-    "apply <Path> [Options]" => apply, "Make the cluster match a YAML or JSON file, or all such files below a directory\n\
-        --dry-run     show the differences, and change nothing\n\
-        --exit-code   with --dry-run: end with 2 if anything differs\n\
-        --prune       also remove the entries that the set owns and no longer has\n\
-        --yes         allow the consequences that --dry-run lists, such as the deletion of a tenant or of waiting records\n\
-        --name NAME   the name of the set; by default that of the file or directory\n\
-        --check       only check the files, without a cluster\n\
-        --no-secrets  with --check: do not read the variables and files of secrets";
-    "dump" => dump, "Print the entries of the cluster as a file for apply, without secrets";
-};
+pub const COMMANDS: &[Command] = &[
+    command("apply <Path>", "Make the cluster match a YAML or JSON file, or all such files below a directory")
+        .options(&[
+            flag("dry-run", "show the differences, and change nothing"),
+            flag("exit-code", "with --dry-run: end with 2 if anything differs"),
+            flag("prune", "also remove the entries that the set owns and no longer has"),
+            option("name", "NAME", "the name of the set; by default that of the file or directory"),
+            flag("check", "only check the files, without a cluster"),
+            flag("no-secrets", "with --check: do not read the variables and files of secrets"),
+        ])
+        .post("manifest/apply")
+        .run(apply),
+    command("apply --schema", "Print the JSON Schema of the files, for editors").run(schema),
+    command("apply --forget <Name>", "End the ownership of a set whose files are gone or renamed; its entries stay")
+        .delete("manifest/sets/{Name}")
+        .text("The set is forgotten. Its entries stay."),
+    command("dump", "Print the entries of the cluster as a file for apply, without secrets").get("manifest").run(dump),
+];
 
 fn schema(call: &mut CommandCall<'_>) -> Outcome {
     Ok(writeln!(call.out, "{:#}", files::published_schema())?)
-}
-
-fn forget(call: &mut CommandCall<'_>) -> Outcome {
-    let path = format!("/api/v4/manifest/sets/{}", percent_encode(&call.arg(0)));
-    call.api.send::<Value>(Method::DELETE, &path, None)?;
-    call.print(&json!({"result": "ok"}), "The set is forgotten. Its entries stay.\n")
 }
 
 fn dump(call: &mut CommandCall<'_>) -> Outcome {
@@ -54,27 +51,21 @@ fn dump(call: &mut CommandCall<'_>) -> Outcome {
 }
 
 fn apply(call: &mut CommandCall<'_>) -> Outcome {
-    let (flags, words): (Vec<&str>, Vec<&str>) = call.args.iter().partition(|word| FLAGS.contains(word));
-    let [dry_run, prune, yes, has_exit_code, only_checks, lacks_secrets] = FLAGS.map(|flag| flags.contains(&flag));
-    if let Some(word) = words.iter().find(|word| word.starts_with('-') && !word.starts_with("--name")) {
-        return Err(invalid_options(&format!("apply has no option {}", word.split('=').next().unwrap_or_default())));
-    }
-    if matches!(words[..], [first, second, ..] if !first.starts_with('-') && !second.starts_with('-')) {
-        return Err(invalid_options("apply takes one file, or one directory with several"));
-    }
-    let given = options::parse(&words, &[Parameter::long("the file", "")], &[Parameter::long("name", "--name")])?;
+    let [dry_run, prune, has_exit_code, only_checks, lacks_secrets] =
+        ["dry-run", "prune", "exit-code", "check", "no-secrets"].map(|name| call.flag(name));
     if (has_exit_code && !dry_run) || (lacks_secrets && !only_checks) {
         return Err(invalid_options("--exit-code needs --dry-run, and --no-secrets needs --check"));
     }
-    let path = Path::new(given["the file"].as_str().unwrap_or_default());
+    let path = call.arg("Path");
+    let path = Path::new(&path);
     let mut files = Files::read(path, if lacks_secrets { Secrets::Skip } else { Secrets::Read }).map_err(mistakes)?;
-    let name = given["name"].as_str().map_or_else(|| files.name.clone(), str::to_owned);
+    let name = call.value("name").unwrap_or_else(|| files.name.clone());
     check_set_name(&name).map_err(|why| invalid_options(&format!("{why}; --name gives it")))?;
     let manifest = files.manifest.take();
     if only_checks {
         return check(call, &files, manifest);
     }
-    let mut body = json!({"name": name, "dry_run": dry_run, "prune": prune, "yes": yes});
+    let mut body = json!({"name": name, "dry_run": dry_run, "prune": prune, "yes": call.api.has_consent});
     body["manifest"] = manifest;
     let answer = call.post_with_progress("/api/v4/manifest/apply", Some(body), RUN_LIMIT, |api| {
         let Progress { step, done, total } = api.get("/api/v4/manifest/progress").ok()?;
@@ -109,14 +100,7 @@ fn check(call: &mut CommandCall<'_>, files: &Files, manifest: Value) -> Outcome 
 
 fn mistakes(faults: Vec<Fault>) -> Failure {
     let message = Vec::from_iter(faults.iter().map(|it| escape_control_characters(&it.to_string()))).join("\n");
-    let (text, details) = (format!("{message}\nNothing has changed."), Some(("problems", json!(faults))));
-    Failure::Message(Box::new(FailureMessage {
-        error: "invalid_manifest".to_owned(),
-        message,
-        text,
-        node: None,
-        details,
-    }))
+    Failure::new("invalid_manifest", message).with_field("problems", json!(faults))
 }
 
 fn describe(report: &Report) -> String {

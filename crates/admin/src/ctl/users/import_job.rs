@@ -12,8 +12,8 @@ use tokio::sync::oneshot;
 
 use crate::api::user_import::CancelledImports;
 use crate::ctl::api_client::ApiClient;
-use crate::ctl::command::CommandCall;
-use crate::ctl::failure::{Failure, Outcome};
+use crate::ctl::call::CommandCall;
+use crate::ctl::failure::Failure;
 
 const PATH: &str = "/api/v4/auth_import";
 /// Time limit for the import of a file. A slow hash takes about a minute of one core for 1,000 passwords.
@@ -33,11 +33,6 @@ pub(super) fn run(call: &mut CommandCall<'_>, body: Value) -> Result<ImportedUse
     call.post_with_progress(&path, Some(body), IMPORT_TIMEOUT, |api| {
         api.get::<Vec<ImportProgress>>(&path).ok()?.first().map(progress_line)
     })
-}
-
-pub(super) fn cancel_all(call: &mut CommandCall<'_>) -> Outcome {
-    let done: CancelledImports = call.api.send(Method::DELETE, PATH, None)?;
-    call.print(&done, format!("Cancelled {} imports.\n", done.cancelled))
 }
 
 fn progress_line(ImportProgress { phase, done, total, seconds_left }: &ImportProgress) -> String {

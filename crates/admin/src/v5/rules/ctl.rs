@@ -1,26 +1,26 @@
 //! The commands `rules list` and `rules show`.
 
-use hyper::Method;
 use serde_json::Value;
 
-use crate::ctl::api_client::percent_encode;
-use crate::ctl::command::CommandCall;
-use crate::ctl::failure::Outcome;
-use crate::ctl::term::escape_control_characters;
+use crate::ctl::command::{Command, command};
+use crate::ctl::term::{escape_control_characters, items};
 
-pub(super) fn list(call: &mut CommandCall<'_>) -> Outcome {
-    let page: Value = call.api.v5(Method::GET, "rules?limit=10000", None)?;
-    let line = |rule: &Value| {
-        let [id, name, description] =
-            ["id", "name", "description"].map(|name| escape_control_characters(text(&rule[name])));
-        format!("Rule{{id={id}, name={name}, enabled={}, descr={description}}}\n", rule["enable"])
-    };
-    call.print(&page["data"], page["data"].as_array().into_iter().flatten().map(line).collect::<String>())
+pub(in crate::v5) const COMMANDS: &[Command] = &[
+    command("rules list", "List the rules")
+        .get("/api/v5/rules?limit=10000")
+        .part("/data")
+        .columns("id name enable from description")
+        .lines(list_line),
+    command("rules show <RuleId>", "Show a rule").get("/api/v5/rules/{RuleId}").columns("*").lines(rule_lines),
+];
+
+fn list_line(rule: &Value) -> String {
+    let [id, name, description] =
+        ["id", "name", "description"].map(|name| escape_control_characters(text(&rule[name])));
+    format!("Rule{{id={id}, name={name}, enabled={}, descr={description}}}\n", rule["enable"])
 }
 
-pub(super) fn show(call: &mut CommandCall<'_>) -> Outcome {
-    let path = format!("rules/{}", percent_encode(&call.arg(0)));
-    let rule: Value = call.api.v5(Method::GET, &path, None)?;
+fn rule_lines(rule: &Value) -> String {
     let field = |name: &str| rule[name].as_str().map_or_else(|| rule[name].to_string(), str::to_owned);
     let parts = [
         ("Id", field("id")),
@@ -30,10 +30,10 @@ pub(super) fn show(call: &mut CommandCall<'_>) -> Outcome {
         ("SQL", field("sql")),
         ("Created at", field("created_at")),
         ("Updated at", field("last_modified_at")),
-        ("Actions", rule["actions"].as_array().into_iter().flatten().map(action_lines).collect()),
+        ("Actions", items(&rule["actions"]).map(action_lines).collect()),
     ];
     let indented = |text: &str| text.lines().map(escape_control_characters).collect::<Vec<_>>().join("\n  ");
-    call.print(&rule, parts.map(|(title, text)| format!("{title}:\n  {}\n", indented(&text))).concat())
+    parts.map(|(title, text)| format!("{title}:\n  {}\n", indented(&text))).concat()
 }
 
 fn action_lines(action: &Value) -> String {

@@ -6,10 +6,11 @@ use platform::format::local_time;
 use serde_json::{Map, Value, json};
 use unicode_width::UnicodeWidthStr;
 
-use crate::ctl::term::escape_control_characters;
+use super::term::escape_control_characters;
 
 /// A longer cell moves the rest of its own row, and does not widen its column. No cell is cut, as it may be a name.
 const WIDTH_MAX: usize = 60;
+pub(super) const EMPTY: &str = "No entries.\n";
 const MISSING: &str = "-";
 
 /// The rows of a table, reduced to their cells.
@@ -39,7 +40,7 @@ impl Table {
     /// Leaves out the columns without any value.
     pub fn finish(self) -> String {
         if self.rows.is_empty() {
-            return "No entries.\n".to_owned();
+            return EMPTY.to_owned();
         }
         let used = Vec::from_iter((0..self.columns.len()).filter(|at| self.rows.iter().any(|row| row[*at].is_some())));
         let head = Vec::from_iter(self.columns.iter().map(|path| Some(heading(path))));
@@ -116,7 +117,7 @@ fn all_fields(document: &Value) -> String {
     let (mut lines, mut tables) = (Vec::new(), String::new());
     collect("", fields, &mut lines, &mut tables);
     let all = align(|| lines.iter().map(|it| vec![&*it[0], &it[1]])) + &tables;
-    if all.is_empty() { "No entries.\n".to_owned() } else { all.trim_start().to_owned() }
+    if all.is_empty() { EMPTY.to_owned() } else { all.trim_start().to_owned() }
 }
 
 fn heading(path: &str) -> String {
@@ -172,7 +173,7 @@ fn text(name: &str, values: &[&Value]) -> Option<String> {
     (!texts.is_empty()).then(|| texts.join(", "))
 }
 
-fn align<'a, I: Iterator<Item = Vec<&'a str>>>(rows: impl Fn() -> I) -> String {
+pub(super) fn align<'a, I: Iterator<Item = Vec<&'a str>>>(rows: impl Fn() -> I) -> String {
     let (mut widths, mut text) = (Vec::new(), String::new());
     for row in rows() {
         widths.resize(row.len(), 0);
