@@ -151,7 +151,7 @@ impl Service {
 
     /// Creates the MQTT users of the configuration, and applies its changed passwords. Clients must not connect before that.
     pub async fn create_configured_users(&self) {
-        users::create_configured(&self.admin.node).await;
+        users::configured::create_configured(&self.admin.node).await;
         self.admin.accounts.apply_default_passwords().await;
     }
 
@@ -280,7 +280,7 @@ async fn follow_first_password(admin: Arc<Admin>) {
 async fn recreate_accounts_on_leave(admin: Arc<Admin>, is_alone: Arc<Notify>) {
     loop {
         is_alone.notified().await;
-        users::create_configured(&admin.node).await;
+        users::configured::create_configured(&admin.node).await;
         admin.accounts.create_bootstrap_apps().await;
     }
 }

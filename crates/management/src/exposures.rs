@@ -70,7 +70,7 @@ pub async fn report(admin: &Admin) -> Option<Report> {
     let management = &snapshot.settings.management;
     accounts
         .sort_by_key(|(_, name, _)| ![&management.first_user.name, &management.first_application.name].contains(&name));
-    let hidden = crate::access::users::with_hidden_passwords(&admin.node, &snapshot.settings, &[]).await;
+    let hidden = crate::access::users::configured::with_hidden_passwords(&admin.node, &snapshot.settings, &[]).await;
     let examine = move || {
         let (fast, slow): (Vec<_>, Vec<_>) = accounts.into_iter().partition(|(.., it)| passwords::is_fast(&it.hash));
         let compared = fast.into_iter().chain(slow.into_iter().take(SLOW_HASHES_MAX));

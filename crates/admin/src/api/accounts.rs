@@ -3,7 +3,8 @@
 use auth::{Account, AccountKind, Role, passwords};
 use emqx4::lenient;
 use management::Admin;
-use management::access::accounts::{hash_password, now_secs, random_secret, validate_account_name, validate_password};
+use management::Policy;
+use management::access::accounts::{AccountChange, AccountSecret, random_secret};
 use management::access::users::TENANT_HASHING;
 use management::refusal::run_blocking;
 use schemars::JsonSchema;
@@ -110,13 +111,41 @@ fn truth<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Opti
     Ok(Some(Value::deserialize(deserializer)? == Value::Bool(true)))
 }
 
-/// Replaces a missing text with `undefined`, which EMQ X 4.4 stores for a field that a request lacks.
-fn or_undefined(text: Option<String>) -> String {
-    text.unwrap_or_else(|| "undefined".to_owned())
+impl ApplicationJson {
+    /// Like EMQ X 4.4, it stores `undefined` for a missing text, and locks a changed application without `status`.
+    fn into_change(self, secret: Option<String>, policy: Policy) -> Result<AccountChange> {
+        let or_undefined = |text: Option<String>| text.or_else(|| Some("undefined".to_owned()));
+        let expired = lenient::application_expiry(&self.expired);
+        Ok(AccountChange {
+            secret: secret.map(AccountSecret::Password),
+            role: self.role,
+            name: or_undefined(self.name),
+            description: or_undefined(self.desc),
+            enabled: self.status.or(Some(policy == Policy::Add)),
+            expires_at: Some(expired.ok_or_else(|| Refusal::bad_parameter("expired must be seconds since 1970"))?),
+            created_at: None,
+            tenant: self.tenant.map(Some),
+        })
+    }
 }
 
-fn parse_expiry(expired: &Value) -> Result<Option<u64>> {
-    lenient::application_expiry(expired).ok_or_else(|| Refusal::bad_parameter("expired must be seconds since 1970"))
+impl UserJson {
+    fn into_change(self, password: Option<String>) -> AccountChange {
+        let (secret, tenant) = (password.map(AccountSecret::Password), self.tenant.map(Some));
+        AccountChange { secret, role: self.role, description: Some(self.tags), tenant, ..AccountChange::default() }
+    }
+}
+
+/// Writes an account, with the words of EMQ X 4.4 for one that exists or is missing.
+async fn write(admin: &Admin, kind: AccountKind, id: &str, change: AccountChange, policy: Policy) -> Result<Answer> {
+    let Err(refusal) = admin.accounts.write(kind, id, change, policy).await else { return Answer::ok() };
+    Err(Refusal::emqx4_message(match (kind, refusal.error.as_str()) {
+        (AccountKind::Application, "existed") => "already_existed",
+        (AccountKind::Application, "noexisted") => "not_found",
+        (AccountKind::User, "existed") => "Username Already Exist",
+        (AccountKind::User, "noexisted") => "Username Not Found",
+        _ => return Err(refusal),
+    }))
 }
 
 async fn applications(admin: &Admin, _: Request) -> Result<Answer> {
@@ -133,55 +162,25 @@ async fn application(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn add_application(admin: &Admin, request: Request) -> Result<Answer> {
-    let json: ApplicationJson = request.body()?;
-    let id = validate_account_name(json.app_id.as_deref().unwrap_or_default())?.to_owned();
-    if admin.accounts.list(AccountKind::Application).iter().any(|(name, _)| *name == id) {
-        return Err(Refusal::emqx4_message("already_existed"));
-    }
-    let given = json.secret.filter(|secret| !secret.is_empty());
+    let mut json: ApplicationJson = request.body()?;
+    let (id, given) = (json.app_id.take().unwrap_or_default(), json.secret.take().filter(|secret| !secret.is_empty()));
     // The default secret also opens applications of the platform.
     let default = admin.accounts.default_application_secret().filter(|_| json.tenant.is_none());
     let secret = given.or(default).unwrap_or_else(random_secret);
-    let account = Account {
-        hash: hash_password(&secret).await?,
-        role: json.role.unwrap_or(Role::Administrator),
-        name: or_undefined(json.name),
-        description: or_undefined(json.desc),
-        enabled: json.status.unwrap_or(true),
-        expires_at: parse_expiry(&json.expired)?,
-        created_at: Some(now_secs()),
-        tenant: json.tenant,
-    };
-    admin.accounts.write(AccountKind::Application, &id, Some(account)).await?;
+    write(admin, AccountKind::Application, &id, json.into_change(Some(secret.clone()), Policy::Add)?, Policy::Add)
+        .await?;
     Answer::data(&NewSecret { secret })
 }
 
 async fn update_application(admin: &Admin, request: Request) -> Result<Answer> {
-    let (id, json) = (request.path_part("appid"), request.body::<ApplicationJson>()?);
-    let Some(before) = admin.accounts.find(AccountKind::Application, &id) else {
-        return Err(Refusal::emqx4_message("not_found"));
-    };
-    let hash = match &json.secret {
-        Some(secret) if secret.is_empty() => return Err(Refusal::bad_parameter("the secret is empty")),
-        Some(secret) => hash_password(secret).await?,
-        None => before.hash,
-    };
-    let account = Account {
-        hash,
-        role: json.role.unwrap_or(before.role),
-        name: or_undefined(json.name),
-        description: or_undefined(json.desc),
-        enabled: json.status.unwrap_or(false),
-        expires_at: parse_expiry(&json.expired)?,
-        created_at: before.created_at,
-        tenant: json.tenant.or(before.tenant),
-    };
-    admin.accounts.write(AccountKind::Application, &id, Some(account)).await?;
-    Answer::ok()
+    let mut json: ApplicationJson = request.body()?;
+    let secret = json.secret.take();
+    let change = json.into_change(secret, Policy::Change)?;
+    write(admin, AccountKind::Application, &request.path_part("appid"), change, Policy::Change).await
 }
 
 async fn delete_application(admin: &Admin, request: Request) -> Result<Answer> {
-    admin.accounts.write(AccountKind::Application, &request.path_part("appid"), None).await?;
+    admin.accounts.remove(AccountKind::Application, &request.path_part("appid")).await?;
     Answer::ok()
 }
 
@@ -192,42 +191,16 @@ async fn users(admin: &Admin, _: Request) -> Result<Answer> {
 }
 
 async fn add_user(admin: &Admin, request: Request) -> Result<Answer> {
-    let json: UserJson = request.body()?;
-    let (Some(name), Some(password)) = (json.username, json.password) else {
+    let mut json: UserJson = request.body()?;
+    let (Some(name), password @ Some(_)) = (json.username.take(), json.password.take()) else {
         return Err(Refusal::emqx4_message("Username or password undefined"));
     };
-    let name = validate_account_name(&name)?;
-    validate_password(&password)?;
-    if admin.accounts.list(AccountKind::User).iter().any(|(known, _)| known == name) {
-        return Err(Refusal::emqx4_message("Username Already Exist"));
-    }
-    let account = Account {
-        hash: hash_password(&password).await?,
-        role: json.role.unwrap_or(Role::Administrator),
-        name: String::new(),
-        description: json.tags,
-        enabled: true,
-        expires_at: None,
-        created_at: Some(now_secs()),
-        tenant: json.tenant,
-    };
-    admin.accounts.write(AccountKind::User, name, Some(account)).await?;
-    Answer::ok()
+    write(admin, AccountKind::User, &name, json.into_change(password), Policy::Add).await
 }
 
 async fn update_user(admin: &Admin, request: Request) -> Result<Answer> {
-    let (name, json) = (request.path_part("username"), request.body::<UserJson>()?);
-    let Some(before) = admin.accounts.find(AccountKind::User, &name) else {
-        return Err(Refusal::emqx4_message("Username Not Found"));
-    };
-    let account = Account {
-        description: json.tags,
-        role: json.role.unwrap_or(before.role),
-        tenant: json.tenant.or(before.tenant),
-        ..before
-    };
-    admin.accounts.write(AccountKind::User, &name, Some(account)).await?;
-    Answer::ok()
+    let change = request.body::<UserJson>()?.into_change(None);
+    write(admin, AccountKind::User, &request.path_part("username"), change, Policy::Change).await
 }
 
 async fn delete_user(admin: &Admin, request: Request) -> Result<Answer> {
@@ -235,10 +208,10 @@ async fn delete_user(admin: &Admin, request: Request) -> Result<Answer> {
     if name == "admin" && !request.owns_node() {
         return Err(Refusal::emqx4_message("Cannot delete admin"));
     }
-    if !admin.accounts.list(AccountKind::User).iter().any(|(known, _)| *known == name) {
+    if admin.accounts.find(AccountKind::User, &name).is_none() {
         return Err(Refusal::emqx4_message("Username Not Found"));
     }
-    admin.accounts.write(AccountKind::User, &name, None).await?;
+    admin.accounts.remove(AccountKind::User, &name).await?;
     Answer::ok()
 }
 
@@ -256,7 +229,12 @@ async fn change_password(admin: &Admin, request: Request) -> Result<Answer> {
             return Err(Refusal::emqx4_message("Username/Password error"));
         }
     }
-    validate_password(&json.new_pwd)?;
-    admin.accounts.set_user_hash(&name, hash_password(&json.new_pwd).await?).await?;
-    Answer::ok()
+    write(
+        admin,
+        AccountKind::User,
+        &name,
+        AccountChange::of_secret(AccountSecret::Password(json.new_pwd)),
+        Policy::Change,
+    )
+    .await
 }

@@ -14,8 +14,8 @@ use crate::rest::client_index::{ClientSelector, ListItemKind, select_clients};
 use crate::rest::paging::ListRange;
 use crate::rest::schema::OneOrMore;
 use crate::rest::{
-    Answer, Code, Done, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, Scope, endpoint_table, query,
-    query_table, request,
+    Answer, Code, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+    request,
 };
 
 /// The default of `_limit` if a request for ACL rules has only `_page`, as in 4.4. Without both, all rules are listed.
@@ -237,27 +237,30 @@ fn to_listed_rule(rule: AclRule) -> ListedRule {
 }
 
 async fn grant(admin: &Admin, request: Request) -> Result<Answer> {
-    let Some(items) = request.items()? else {
-        let item: Value = request.body()?;
-        let outcome = add_one_rule(&admin.node, &request.namespace, &item).await;
-        let granted = GrantedRule::new(&item, &outcome);
-        return match outcome {
-            Ok(()) if request.needs_emqx4_format() => Answer::data(&granted),
-            Ok(()) => Answer::ok(),
-            Err(_) if request.needs_emqx4_format() && invalid_field(&item).is_some() => Err(granted.into_refusal()),
-            Err(refusal) => Err(refusal),
-        };
-    };
-    let mut results = Vec::new();
-    for item in items {
-        results.push(GrantedRule::new(&item, &add_one_rule(&admin.node, &request.namespace, &item).await));
+    let list = request.items()?;
+    let is_list = list.is_some();
+    let items = list.map_or_else(|| request.body().map(|item| vec![item]), Ok)?;
+    let mut rules = Vec::new();
+    let parsed = Vec::from_iter(items.iter().map(|item| parse_rule(item).map(|rule| rules.push(rule))));
+    let mut written = acl::add_in_front(&admin.node, request.namespace.clone(), rules).await?.into_iter();
+    let mut outcomes = parsed.into_iter().map(|outcome| outcome.and_then(|()| written.next().unwrap_or(Ok(()))));
+    if is_list {
+        let mut results = Vec::from_iter(items.iter().zip(outcomes).map(|(item, it)| GrantedRule::new(item, &it)));
+        // As in EMQ X 4.4, the results are in the reverse order of the request.
+        results.reverse();
+        return Answer::data(&results);
     }
-    // As in EMQ X 4.4, the results are in the reverse order of the request.
-    results.reverse();
-    Answer::data(&results)
+    let outcome = outcomes.next().unwrap_or(Ok(()));
+    let granted = GrantedRule::new(&items[0], &outcome);
+    match outcome {
+        Ok(()) if request.needs_emqx4_format() => Answer::data(&granted),
+        Ok(()) => Answer::ok(),
+        Err(_) if request.needs_emqx4_format() && invalid_field(&items[0]).is_some() => Err(granted.into_refusal()),
+        Err(refusal) => Err(refusal),
+    }
 }
 
-async fn add_one_rule(node: &Node, namespace: &Namespace, item: &Value) -> Result<()> {
+fn parse_rule(item: &Value) -> Result<(Kind, String, auth::AclRule)> {
     if let Some((_, sentence)) = invalid_field(item) {
         return Err(Refusal::bad_parameter(sentence));
     }
@@ -265,13 +268,8 @@ async fn add_one_rule(node: &Node, namespace: &Namespace, item: &Value) -> Resul
     if rule.clientid.is_some() && rule.username.is_some() {
         return Err(Refusal::bad_parameter("either clientid or username"));
     }
-    acl::check_topic(&rule.topic)?;
-    if !rule.action.covers_publishing() && rule.only.retain.is_some() {
-        return Err(Refusal::bad_parameter("only a right to publish can depend on the retain flag"));
-    }
-    let (kind, name) = rule.subject();
-    let (topic, allow, only) = (rule.topic.clone(), rule.access == "allow", rule.only.clone());
-    acl::add_in_front(node, namespace, kind, name, auth::AclRule { topic, action: rule.action, allow, only }).await
+    let ((kind, name), allow) = (rule.subject(), rule.access == "allow");
+    Ok((kind, name.to_owned(), auth::AclRule { topic: rule.topic, action: rule.action, allow, only: rule.only }))
 }
 
 async fn revoke(admin: &Admin, request: Request) -> Result<Answer> {

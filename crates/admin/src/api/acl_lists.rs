@@ -2,7 +2,8 @@
 
 use auth::{AclRule, Action, Kind, Restriction};
 use management::Admin;
-use management::access::acl::{self, IfExists};
+use management::Policy;
+use management::access::acl;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -68,18 +69,15 @@ async fn one(admin: &Admin, request: Request) -> Result<Answer> {
 async fn replace(admin: &Admin, request: Request) -> Result<Answer> {
     let (kind, name) = holder(&request)?;
     let RuleList { rules } = request.body()?;
-    if rules.iter().any(|rule| !rule.action.covers_publishing() && rule.only.retain.is_some()) {
-        return Err(Refusal::bad_parameter("only a right to publish can depend on the retain flag"));
-    }
     let to_rule =
         |RuleJson { topic, action, access, only }| AclRule { topic, action, allow: access == Access::Allow, only };
-    let lists = [(name, rules.into_iter().map(to_rule).collect())];
-    acl::replace(&admin.node, request.namespace, kind, lists.into(), IfExists::Replace).await?;
+    let lists = [((kind, name), rules.into_iter().map(to_rule).collect())];
+    acl::replace(&admin.node, request.namespace, lists.into(), Policy::Replace).await?;
     Answer::ok()
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let (kind, name) = holder(&request)?;
     let unknown = Refusal::new(Code::BadParameter, "not_found", "there are no such rules");
-    Answer::ok_if(acl::delete(&admin.node, &request.namespace, kind, &name).await?, unknown)
+    Answer::ok_if(acl::delete(&admin.node, request.namespace, vec![(kind, name)]).await?, unknown)
 }

@@ -3,7 +3,8 @@
 use auth::{Ban, BanTarget, Kind};
 use emqx4::lenient;
 use management::Admin;
-use management::access::bans::{self, now_secs};
+use management::Policy;
+use management::access::bans::{self, NamedBan};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -66,19 +67,14 @@ async fn ban(admin: &Admin, request: Request) -> Result<Answer> {
     }
     let names_end = fields.contains_key("until");
     let mut ban: Banned = request::parse_item(fields.into())?;
+    let by = ban.by.get_or_insert_with(|| "user".to_owned()).clone();
+    let mut named = NamedBan::new(&request.namespace, kind, &ban.who, by, ban.reason.clone());
     // On the HTTP ports a ban without `until` lasts five minutes, as in EMQ X 4.4.
-    let now = now_secs();
     if request.needs_emqx4_format() && !names_end {
-        ban.until = Some(now + 300);
+        ban.until = Some(named.ban.at + 300);
     }
-    let record = Ban {
-        by: ban.by.get_or_insert_with(|| "user".to_owned()).clone(),
-        reason: ban.reason.clone().unwrap_or_default(),
-        at: *ban.at.get_or_insert(now),
-        until: ban.until,
-        by_tenant: request.namespace.is_by_tenant(),
-    };
-    bans::write(&admin.node, &request.namespace, kind, &request.namespace.qualify(&ban.who), &record).await?;
+    (named.ban.at, named.ban.until) = (*ban.at.get_or_insert(named.ban.at), ban.until);
+    bans::write(&admin.node, &request.namespace, vec![named], Policy::Replace).await?;
     if request.needs_emqx4_format() { Answer::data(&ban) } else { Answer::ok() }
 }
 
@@ -86,5 +82,5 @@ async fn unban(admin: &Admin, request: Request) -> Result<Answer> {
     let (kind, who) = (parse_kind(&request.path_part("as"), &request)?, request.path_part("who"));
     let who = request.namespace.qualify(&who);
     let unknown = Refusal::new(Code::BadParameter, "not_found", "there is no such ban");
-    Answer::ok_if(bans::delete(&admin.node, &request.namespace, kind, &who).await?, unknown)
+    Answer::ok_if(bans::delete(&admin.node, &request.namespace, vec![(kind, who)]).await?, unknown)
 }

@@ -148,7 +148,7 @@ async fn local_warnings(node: &Node, name: String) -> Vec<String> {
     };
     let Ok(Some((mut warnings, settings))) = run_blocking(read).await else { return Vec::new() };
     if name == "emqx_auth_mnesia" {
-        let hidden = management::access::users::with_hidden_passwords(node, &settings, &[]).await;
+        let hidden = management::access::users::configured::with_hidden_passwords(node, &settings, &[]).await;
         warnings.extend(security::hidden_passwords(&hidden).map(|finding| finding.to_string()));
     }
     let findings = Snapshot { settings, ..Snapshot::of(node) }.findings().await;

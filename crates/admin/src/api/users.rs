@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use auth::passwords::RANDOM_PASSWORD_BYTES_MIN;
-use auth::{Kind, User, is_valid_name};
-use config::UserHash;
-use emqx4::lenient;
+use auth::passwords::LegacyHash;
+use auth::{Kind, User};
 use management::Admin;
-use management::access::user_owners::UserFields;
-use management::access::users::{Secret, UserStore};
+use management::Policy;
+use management::access::check_name;
+use management::access::users::{Secret, UserChange, UserStore};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -113,27 +112,20 @@ impl SecretJson {
         value.as_bool().or(is_false.then_some(false))
     }
 
-    fn fields(&self) -> UserFields {
-        UserFields { is_superuser: self.is_superuser(), tenant: self.tenant.clone(), is_platform: self.is_platform }
-    }
-
-    /// Returns the store with the hash that this password needs.
-    fn choose_hash(&self, store: UserStore) -> UserStore {
-        let bytes = self.password.as_ref().and_then(Value::as_str).map_or(0, str::len);
-        let is_strong = self.password_is_random && bytes >= RANDOM_PASSWORD_BYTES_MIN;
-        if is_strong { UserStore { hash: UserHash::Sha256, ..store } } else { store }
-    }
-
-    fn secret(self) -> Result<Secret> {
-        match (self.password, self.password_hash) {
+    /// Returns the change of a user. The change of a stored one needs no password if it has another field.
+    fn into_change(self, name: String, legacy: LegacyHash, policy: Policy) -> Result<UserChange> {
+        let (is_superuser, is_platform, tenant) = (self.is_superuser(), self.is_platform, self.tenant.map(Some));
+        let has_fields = is_superuser.is_some() || is_platform.is_some() || tenant.is_some();
+        let secret = match (self.password, self.password_hash) {
             (Some(Value::String(password)), None) if !password.is_empty() => {
-                Ok(if self.scram { Secret::Scram(password) } else { Secret::Password(password) })
+                Some(Secret::password(password, self.password_is_random))
             }
-            (None, Some(hash)) => lenient::base64(&hash)
-                .map(Secret::Exported)
-                .ok_or_else(|| Refusal::bad_parameter("password_hash is not base64")),
-            _ => Err(Refusal::new(Code::Unnumbered, "password", "a password that is not empty is needed")),
-        }
+            (None, Some(hash)) => Some(Secret::parse_hash(&hash, legacy)?),
+            (None, None) if has_fields && policy == Policy::Change => None,
+            _ => return Err(Refusal::new(Code::Unnumbered, "password", "a password that is not empty is needed")),
+        };
+        let scram = self.scram.then_some(true);
+        Ok(UserChange { name, secret, scram, is_superuser, tenant, is_platform, bound_clientid: None })
     }
 }
 
@@ -141,12 +133,6 @@ impl SecretJson {
 fn name_field<'a>(kind: Kind, username: &'a Value, clientid: &'a Value) -> &'a Value {
     let (own, other) = if kind == Kind::ClientId { (clientid, username) } else { (username, clientid) };
     if own.is_null() { other } else { own }
-}
-
-/// Returns the name if it is valid for a user or a client id.
-fn valid_name(name: &str) -> Result<&str> {
-    let message = "a name of 1 to 65535 bytes without NUL is needed";
-    if is_valid_name(name) { Ok(name) } else { Err(Refusal::bad_parameter(message)) }
 }
 
 /// Returns the users of the group that the query string names.
@@ -183,16 +169,21 @@ async fn one(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
 }
 
 async fn add(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
-    let store = store_of(admin, kind, &request)?;
+    let (node, store) = (&admin.node, store_of(admin, kind, &request)?);
+    let legacy = LegacyHash::from_settings(&node.settings());
     let Some(items) = request.items()? else {
-        add_one(admin, &request, &store, request.body()?).await?;
+        store.write_one(node, new_user(kind, &request, legacy, request.body()?)?, Policy::Add).await?;
         return Answer::ok();
     };
-    let mut results = Map::new();
+    let (mut changes, mut parsed) = (Vec::new(), Vec::new());
     for item in items {
         let name = name_field(kind, &item["username"], &item["clientid"]).as_str().unwrap_or("undefined").to_owned();
-        let result = match add_one(admin, &request, &store, item).await {
-            Ok(()) => "ok".to_owned(),
+        parsed.push((name, new_user(kind, &request, legacy, item).map(|change| changes.push(change))));
+    }
+    let (mut written, mut results) = (store.write_each(node, changes, Policy::Add).await?.into_iter(), Map::new());
+    for (name, outcome) in parsed {
+        let result = match outcome.and_then(|()| written.next().transpose()) {
+            Ok(_) => "ok".to_owned(),
             Err(refusal) if request.needs_emqx4_format() => format!("{{error,{}}}", refusal.error),
             Err(refusal) => refusal.error,
         };
@@ -201,28 +192,21 @@ async fn add(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     Answer::data(&results)
 }
 
-async fn add_one(admin: &Admin, request: &Request, store: &UserStore, item: Value) -> Result<()> {
-    let user: NewUser = request::parse_item(item)?;
-    let name = valid_name(name_field(store.kind, &user.username, &user.clientid).as_str().unwrap_or_default());
-    let name = name.map_err(|refusal| Refusal::new(Code::Unnumbered, "login", refusal.message))?;
-    let mut fields = user.secret.fields();
+fn new_user(kind: Kind, request: &Request, legacy: LegacyHash, item: Value) -> Result<UserChange> {
+    let NewUser { username, clientid, mut secret } = request::parse_item(item)?;
+    let name = name_field(kind, &username, &clientid).as_str().unwrap_or_default();
+    check_name(kind, name).map_err(|refusal| Refusal::new(Code::Unnumbered, "login", refusal.message))?;
     // The query is not merged into the items of a list, whose users would then belong to the platform.
-    fields.tenant = fields.tenant.or_else(|| request.query("tenant").map(str::to_owned));
-    let store = user.secret.choose_hash(store.clone());
-    let is_added = store.add(&admin.node, name, user.secret.secret()?, &fields).await?.is_some();
-    let taken = format!("there is a {} {name} already", store.kind.as_str());
-    if is_added { Ok(()) } else { Err(Refusal::new(Code::BadParameter, "existed", taken)) }
+    secret.tenant = secret.tenant.or_else(|| request.query("tenant").map(str::to_owned));
+    secret.into_change(name.to_owned(), legacy, Policy::Add)
 }
 
 async fn update(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
-    let change: SecretJson = request.body()?;
-    let fields = change.fields();
-    let keeps_secret = fields != UserFields::default() && change.password.is_none() && change.password_hash.is_none();
-    let (store, name) = (change.choose_hash(store_of(admin, kind, &request)?), request.path_part("name"));
-    let secret = if keeps_secret { None } else { Some(change.secret()?) };
-    let unknown = Refusal::new(Code::BadParameter, "noexisted", format!("there is no {} {name}", kind.as_str()));
+    let (body, name): (SecretJson, _) = (request.body()?, request.path_part("name"));
+    let (store, legacy) = (store_of(admin, kind, &request)?, LegacyHash::from_settings(&admin.node.settings()));
     let former = store.find(&admin.node, &name).and_then(|user| user.tenant);
-    let has_moved = store.update(&admin.node, &name, secret, &fields).await?.ok_or(unknown)?.tenant != former;
+    let change = body.into_change(name, legacy, Policy::Change)?;
+    let has_moved = store.write_one(&admin.node, change, Policy::Change).await?.tenant != former;
     let warning = has_moved.then(|| management::access::moved_users::left_behind(&admin.node, former.as_deref()));
     Ok(Answer::ok()?.with_warnings(warning.as_slice()))
 }

@@ -3,7 +3,8 @@
 use auth::{Account, AccountKind, Role, passwords};
 use axum::http::StatusCode;
 use management::Admin;
-use management::access::accounts::{hash_password, now_secs, validate_account_name, validate_password};
+use management::Policy;
+use management::access::accounts::{AccountChange, AccountSecret};
 use management::access::users::TENANT_HASHING;
 use management::refusal::run_blocking;
 use serde::Deserialize;
@@ -76,12 +77,16 @@ fn find(admin: &Admin, request: &Request, name: &str) -> Result<Account> {
     admin.accounts.find(KIND, name).filter(|it| request.namespace.includes(it.tenant.as_deref())).ok_or_else(missing)
 }
 
-async fn hash_new_password(password: &str) -> Result<String> {
-    if !(8..=64).contains(&password.len()) {
-        return Err(Error::bad_request("The range of password length is 8~64"));
+/// Writes a user, with the words of version 5 for a refusal.
+async fn write(admin: &Admin, name: &str, change: AccountChange, policy: Policy) -> Result<Value> {
+    match admin.accounts.write(KIND, name, change, policy).await {
+        Ok(account) => Ok(user_json(name, &account)),
+        Err(refusal) => Err(match refusal.error.as_str() {
+            "existed" => Error::bad_request("username_already_exist"),
+            "The password length: 8-64" => Error::bad_request("The range of password length is 8~64"),
+            _ => refusal.into(),
+        }),
     }
-    validate_password(password)?;
-    Ok(hash_password(password).await?)
 }
 
 async fn list(admin: &Admin, _: Request) -> Result<Reply> {
@@ -90,32 +95,17 @@ async fn list(admin: &Admin, _: Request) -> Result<Reply> {
 
 async fn add(admin: &Admin, request: Request) -> Result<Reply> {
     let NewUser { username, password, description, role, tenant } = request.body()?;
-    validate_account_name(&username)?;
-    let hash = hash_new_password(&password).await?;
-    if admin.accounts.find(KIND, &username).is_some() {
-        return Err(Error::bad_request("username_already_exist"));
-    }
-    let account = Account {
-        hash,
-        role: role.unwrap_or(Role::Administrator),
-        name: String::new(),
-        description,
-        enabled: true,
-        expires_at: None,
-        created_at: Some(now_secs()),
-        tenant,
-    };
-    admin.accounts.write(KIND, &username, Some(account.clone())).await?;
-    Reply::ok(&user_json(&username, &account))
+    let (secret, description) = (Some(AccountSecret::Password(password)), Some(description));
+    let change = AccountChange { secret, description, role, tenant: Some(tenant), ..AccountChange::default() };
+    Reply::ok(&write(admin, &username, change, Policy::Add).await?)
 }
 
 async fn update(admin: &Admin, request: Request) -> Result<Reply> {
     let (name, UserChange { description, role, tenant }) = (request.path_part("username"), request.body()?);
-    let before = find(admin, &request, &name)?;
-    let account =
-        Account { description, role: role.unwrap_or(before.role), tenant: tenant.or(before.tenant), ..before };
-    admin.accounts.write(KIND, &name, Some(account.clone())).await?;
-    Reply::ok(&user_json(&name, &account))
+    find(admin, &request, &name)?;
+    let change =
+        AccountChange { description: Some(description), role, tenant: tenant.map(Some), ..AccountChange::default() };
+    Reply::ok(&write(admin, &name, change, Policy::Change).await?)
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
@@ -128,7 +118,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
         return Err(Error::new(StatusCode::BAD_REQUEST, "NOT_ALLOWED", "Cannot delete self"));
     }
     find(admin, &request, &name)?;
-    admin.accounts.write(KIND, &name, None).await?;
+    admin.accounts.remove(KIND, &name).await?;
     Reply::no_content()
 }
 
@@ -145,6 +135,6 @@ async fn change_password(admin: &Admin, request: Request) -> Result<Reply> {
     if request.port.is_some() && !run_blocking(move || passwords::verify(&hash, old_pwd.as_bytes())).await? {
         return Err(Error::new(StatusCode::BAD_REQUEST, "ERROR_PWD_NOT_MATCH", "Old password not match"));
     }
-    admin.accounts.set_user_hash(&name, hash_new_password(&new_pwd).await?).await?;
+    write(admin, &name, AccountChange::of_secret(AccountSecret::Password(new_pwd)), Policy::Change).await?;
     Reply::no_content()
 }

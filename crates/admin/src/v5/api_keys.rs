@@ -2,7 +2,10 @@
 
 use auth::{Account, AccountKind, Role};
 use management::Admin;
-use management::access::accounts::{derived_id, hash_password, now_secs, random_secret, validate_account_name};
+use management::Policy;
+use management::access::accounts::{
+    AccountChange, AccountSecret, derived_id, now_secs, random_secret, validate_account_name,
+};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -34,6 +37,19 @@ struct KeyBody {
     /// Programs send this field of an answer back.
     #[serde(rename = "expired")]
     _expired: Option<IgnoredAny>,
+}
+
+impl KeyBody {
+    fn into_change(self) -> Result<AccountChange> {
+        Ok(AccountChange {
+            role: self.role,
+            description: self.desc,
+            enabled: self.enable,
+            expires_at: Some(parse_seconds("expired_at", &self.expired_at)?),
+            tenant: self.tenant.map(Some),
+            ..AccountChange::default()
+        })
+    }
 }
 
 struct ApiKey {
@@ -85,23 +101,15 @@ async fn show(admin: &Admin, request: Request) -> Result<Reply> {
 
 async fn add(admin: &Admin, request: Request) -> Result<Reply> {
     let body: KeyBody = request.body()?;
-    let name = body.name.ok_or_else(|| Error::bad_request("missing field `name`"))?;
+    let name = body.name.clone().ok_or_else(|| Error::bad_request("missing field `name`"))?;
     validate_account_name(&name)?;
     let (key, secret) = (derived_id(&name), random_secret());
-    let account = Account {
-        hash: hash_password(&secret).await?,
-        role: body.role.unwrap_or(Role::Administrator),
-        name: name.clone(),
-        description: body.desc.unwrap_or_default(),
-        enabled: body.enable.unwrap_or(true),
-        expires_at: parse_seconds("expired_at", &body.expired_at)?,
-        created_at: Some(now_secs()),
-        tenant: body.tenant,
-    };
+    let password = Some(AccountSecret::Password(secret.clone()));
+    let change = AccountChange { secret: password, name: Some(name.clone()), ..body.into_change()? };
     if all_keys(admin).iter().any(|other| other.account.name == name || other.key == name || other.key == key) {
         return Err(Error::bad_request("name_already_exists"));
     }
-    admin.accounts.write(KIND, &key, Some(account.clone())).await?;
+    let account = admin.accounts.write(KIND, &key, change, Policy::Add).await?;
     let mut json = ApiKey { name, key, account }.to_json();
     json["api_secret"] = secret.into();
     Reply::ok(&json)
@@ -110,19 +118,11 @@ async fn add(admin: &Admin, request: Request) -> Result<Reply> {
 async fn update(admin: &Admin, request: Request) -> Result<Reply> {
     let body: KeyBody = request.body()?;
     let mut found = find(admin, &request)?;
-    let account = &mut found.account;
-    account.expires_at = parse_seconds("expired_at", &body.expired_at)?;
-    account.enabled = body.enable.unwrap_or(account.enabled);
-    account.role = body.role.unwrap_or(account.role);
-    account.tenant = body.tenant.or(account.tenant.take());
-    if let Some(description) = body.desc {
-        account.description = description;
-    }
-    admin.accounts.write(KIND, &found.key, Some(found.account.clone())).await?;
+    found.account = admin.accounts.write(KIND, &found.key, body.into_change()?, Policy::Change).await?;
     Reply::ok(&found.to_json())
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
-    admin.accounts.write(KIND, &find(admin, &request)?.key, None).await?;
+    admin.accounts.remove(KIND, &find(admin, &request)?.key).await?;
     Reply::no_content()
 }

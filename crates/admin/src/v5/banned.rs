@@ -3,7 +3,8 @@
 use auth::{Ban, BanTarget, Kind};
 use config::Pattern;
 use management::Admin;
-use management::access::bans::{self, now_secs};
+use management::Policy;
+use management::access::bans::{self, NamedBan, now_secs};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -78,33 +79,27 @@ async fn list(admin: &Admin, request: Request) -> Result<Reply> {
 }
 
 async fn add(admin: &Admin, request: Request) -> Result<Reply> {
-    let (new, now): (NewBan, u64) = (request.body()?, now_secs());
+    let (new, namespace): (NewBan, _) = (request.body()?, &request.namespace);
     let kind = BanTarget::parse_kind(&new.kind).map_err(Error::bad_request)?;
-    let who = Ban::canonical_name(kind, &new.who);
-    let ban = Ban {
-        by: new.by.unwrap_or_else(|| "mgmt_api".to_owned()),
-        reason: new.reason.unwrap_or_default(),
-        at: parse_seconds("at", &new.at)?.unwrap_or(now),
-        until: parse_seconds("until", &new.until)?,
-        by_tenant: request.namespace.is_by_tenant(),
-    };
-    if !ban.is_active(now) || ban.at.max(ban.until.unwrap_or(0)) > TIME_MAX {
+    let mut named =
+        NamedBan::new(namespace, kind, &new.who, new.by.unwrap_or_else(|| "mgmt_api".to_owned()), new.reason);
+    let ban = &mut named.ban;
+    (ban.at, ban.until) = (parse_seconds("at", &new.at)?.unwrap_or(ban.at), parse_seconds("until", &new.until)?);
+    if !ban.is_active(now_secs()) || ban.at.max(ban.until.unwrap_or(0)) > TIME_MAX {
         return Err(Error::bad_request("until must be in the future, and times are seconds, not milliseconds"));
     }
-    let stored = request.namespace.qualify(&who);
-    if let Some(known) = bans::find(&admin.node, kind, &stored) {
-        return Err(Error::already_exists(
-            ban_json((kind, &who, &bans::shown_in(&known, &request.namespace))).to_string(),
-        ));
+    let shown = |ban: &Ban| ban_json((kind, &namespace.show(&named.who), &bans::shown_in(ban, namespace)));
+    if let Some(known) = bans::find(&admin.node, kind, &named.who) {
+        return Err(Error::already_exists(shown(&known).to_string()));
     }
-    bans::write(&admin.node, &request.namespace, kind, &stored, &ban).await?;
-    Reply::ok(&ban_json((kind, &who, &ban)))
+    bans::write(&admin.node, namespace, vec![named.clone()], Policy::Add).await?;
+    Reply::ok(&shown(&named.ban))
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
     let kind = BanTarget::parse_kind(&request.path_part("as")).map_err(Error::bad_request)?;
     let who = request.path_part("who");
-    if !bans::delete(&admin.node, &request.namespace, kind, &request.namespace.qualify(&who)).await? {
+    if !bans::delete(&admin.node, &request.namespace, vec![(kind, request.namespace.qualify(&who))]).await? {
         return Err(Error::not_found(format!("{}: {who} not found", kind.as_str())));
     }
     Reply::no_content()

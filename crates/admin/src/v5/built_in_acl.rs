@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use auth::{AclRule, Action, Kind, Restriction};
 use config::SourcePurpose;
 use management::Admin;
-use management::access::acl::{self, IfExists};
+use management::Policy;
+use management::access::acl;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -54,7 +55,7 @@ struct RuleJson {
 
 impl ListJson {
     /// Returns the name and the rules. The list must have the field of that kind, and no other name.
-    fn parse(self, kind: Kind) -> Result<(String, Vec<AclRule>)> {
+    fn parse(self, kind: Kind) -> Result<((Kind, String), Vec<AclRule>)> {
         let name = match (kind, self.username, self.clientid) {
             (Kind::Username, Some(name), None) | (Kind::ClientId, None, Some(name)) => name,
             (Kind::All, None, None) => String::new(),
@@ -64,7 +65,7 @@ impl ListJson {
         let parse = |(number, rule): (usize, RuleJson)| {
             rule.parse().map_err(|why| Error::bad_request(format!("rule {number}: {why}")))
         };
-        Ok((name, (1..).zip(self.rules).map(parse).collect::<Result<_>>()?))
+        Ok(((kind, name), (1..).zip(self.rules).map(parse).collect::<Result<_>>()?))
     }
 }
 
@@ -77,7 +78,9 @@ impl RuleJson {
         };
         let action = ACTIONS.into_iter().find(|(_, word)| *word == self.action).map(|(action, _)| action);
         let action = action.ok_or_else(|| format!("action is {}, not publish, subscribe or all", self.action))?;
-        let only = Restriction::from_json_fields(&json!({"qos": self.qos, "retain": self.retain}))?;
+        let mut only = Restriction::from_json_fields(&json!({"qos": self.qos, "retain": self.retain}))?;
+        // Version 5 ignores the retain flag of a right to subscribe.
+        only.retain.take_if(|_| !action.covers_publishing());
         Ok(AclRule { topic: self.topic, action, allow, only })
     }
 }
@@ -122,7 +125,7 @@ async fn add(admin: &Admin, kind: Kind, request: Request) -> Result<Reply> {
     find_source(admin)?;
     let lists: Vec<ListJson> = request.body()?;
     let lists = lists.into_iter().map(|list| list.parse(kind)).collect::<Result<BTreeMap<_, _>>>()?;
-    acl::replace(&admin.node, request.namespace, kind, lists, IfExists::Refuse).await?;
+    acl::replace(&admin.node, request.namespace, lists, Policy::Add).await?;
     Reply::no_content()
 }
 
@@ -136,17 +139,17 @@ async fn one(admin: &Admin, kind: Kind, request: Request) -> Result<Reply> {
 
 async fn replace(admin: &Admin, kind: Kind, request: Request) -> Result<Reply> {
     find_source(admin)?;
-    let (name, rules) = request.body::<ListJson>()?.parse(kind)?;
-    if name != request.path_part("name") {
+    let (holder, rules) = request.body::<ListJson>()?.parse(kind)?;
+    if holder.1 != request.path_part("name") {
         return Err(Error::bad_request(format!("the {} in the body is not that of the path", kind.as_str())));
     }
-    acl::replace(&admin.node, request.namespace, kind, [(name, rules)].into(), IfExists::Replace).await?;
+    acl::replace(&admin.node, request.namespace, [(holder, rules)].into(), Policy::Replace).await?;
     Reply::no_content()
 }
 
 async fn delete(admin: &Admin, kind: Kind, request: Request) -> Result<Reply> {
     find_source(admin)?;
-    match (acl::delete(&admin.node, &request.namespace, kind, &request.path_part("name")).await?, kind) {
+    match (acl::delete(&admin.node, request.namespace.clone(), vec![(kind, request.path_part("name"))]).await?, kind) {
         (false, Kind::Username) => Err(Error::not_found("Username Not Found")),
         (false, Kind::ClientId) => Err(Error::not_found("ClientID Not Found")),
         _ => Reply::no_content(),

@@ -4,10 +4,10 @@ use auth::User;
 use auth::user_file::SuperuserWords;
 use emqx5::access::Chain;
 use management::Admin;
+use management::Policy;
 use management::access::import_jobs::ListedJob;
 use management::access::user_import::{self, ImportOptions};
-use management::access::user_owners::UserFields;
-use management::access::users::{Secret, UserStore};
+use management::access::users::{Secret, UserChange, UserStore};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -104,11 +104,27 @@ async fn list(admin: &Admin, request: Request) -> Result<Reply> {
 
 async fn add(admin: &Admin, request: Request) -> Result<Reply> {
     let NewUser { user_id, password, is_superuser, tenant, is_platform } = request.body()?;
-    let (store, fields) = (store_of(admin, &request)?, UserFields { is_superuser, tenant, is_platform });
-    let Some(user) = store.add(&admin.node, &user_id, Secret::Password(password), &fields).await? else {
-        return Err(Error::conflict("User already exists"));
+    let user =
+        write(admin, &request, &user_id, ChangedUser { password, is_superuser, tenant, is_platform }, Policy::Add);
+    Reply::created(&user.await?)
+}
+
+async fn write(admin: &Admin, request: &Request, name: &str, body: ChangedUser, policy: Policy) -> Result<Value> {
+    let ChangedUser { password, is_superuser, tenant, is_platform } = body;
+    let change = UserChange {
+        is_superuser,
+        tenant: tenant.map(Some),
+        is_platform,
+        ..UserChange::new(name, Secret::Password(password))
     };
-    Reply::created(&user_json(&user_id, &user))
+    match store_of(admin, request)?.write_one(&admin.node, change, policy).await {
+        Ok(user) => Ok(user_json(name, &user)),
+        Err(refusal) if refusal.error == "noexisted" => Err(no_such_user()),
+        Err(refusal) if refusal.error == "existed" && policy == Policy::Add => {
+            Err(Error::conflict("User already exists"))
+        }
+        Err(refusal) => Err(refusal.into()),
+    }
 }
 
 async fn one(admin: &Admin, request: Request) -> Result<Reply> {
@@ -118,11 +134,7 @@ async fn one(admin: &Admin, request: Request) -> Result<Reply> {
 }
 
 async fn update(admin: &Admin, request: Request) -> Result<Reply> {
-    let ChangedUser { password, is_superuser, tenant, is_platform } = request.body()?;
-    let (store, name) = (store_of(admin, &request)?, request.path_part("user_id"));
-    let fields = UserFields { is_superuser, tenant, is_platform };
-    let user = store.update(&admin.node, &name, Some(Secret::Password(password)), &fields).await?;
-    Reply::ok(&user_json(&name, &user.ok_or_else(no_such_user)?))
+    Reply::ok(&write(admin, &request, &request.path_part("user_id"), request.body()?, Policy::Change).await?)
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Reply> {

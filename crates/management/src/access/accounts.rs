@@ -1,28 +1,26 @@
 //! Accounts of operators: the applications of the HTTP API and the users of the dashboard.
 
+mod bootstrap;
+mod writer;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use auth::passwords::{self, quick_hash};
 use auth::{Account, AccountKind, Role};
-use config::foreign_file::{self, ExpectedFormat};
-use config::{InitialAccount, Management, Secret, text_file};
+use config::{InitialAccount, Management, Secret};
 use node::{Node, RecordKind};
 use parking_lot::RwLock;
 use security::PUBLIC_PASSWORD;
-use serde_json::json;
 use tokio::sync::watch;
 
 use super::configured_passwords::{Line, LineState, SeenPasswords};
 use super::first_password::{self, FIRST_PASSWORDS};
-use super::records;
-use super::tenant_state::check_tenant;
+use crate::Policy;
 use crate::access::dashboard_sessions::{Digest, digest};
-use crate::refusal::{Refusal, Result, run_blocking};
-
-/// Maximum time for which a login waits for `management.bootstrap_apps_file` after the start.
-const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::refusal::run_blocking;
+use writer::hash_password;
+pub use writer::{AccountChange, AccountSecret, validate_account_name};
 
 const BOOTSTRAP_WITH_TENANT: &str =
     "a key in management.bootstrap_apps_file cannot belong to a tenant, or have belonged to one: remove its line";
@@ -124,12 +122,13 @@ impl Accounts {
                 };
             }
             if replaces
-                && let Ok(hash) = hash_password(&password).await
-                && let Some(account) = stored()
+                && let Ok(hash) = hash_password(password).await
+                && stored().is_some()
             {
-                match self.write(kind, name, Some(Account { hash: hash.clone(), ..account })).await {
-                    Ok(()) if is_chosen => line.record(&hash).await,
-                    Ok(()) => {}
+                match self.write(kind, name, AccountChange::of_secret(AccountSecret::Hash(hash)), Policy::Change).await
+                {
+                    Ok(account) if is_chosen => line.record(&account.hash).await,
+                    Ok(_) => {}
                     Err(why) => tracing::error!(name, why = why.message, "an account may keep its old password"),
                 }
             }
@@ -173,49 +172,9 @@ impl Accounts {
         self.find(kind, name).filter(|it| it.may_log_in(now_secs()) && it.tenant.as_deref().is_none_or(is_active))
     }
 
-    /// Writes an account, or removes it.
-    pub async fn write(&self, kind: AccountKind, name: &str, account: Option<Account>) -> Result<()> {
-        if let Some(tenant) = account.as_ref().and_then(|account| account.tenant.as_deref()) {
-            check_tenant(&self.node, tenant).map_err(Refusal::bad_parameter)?;
-            self.check_tenant_account(kind, name)?;
-        }
-        let (key, mut writes) = (Account::key(kind, name), Vec::new());
-        if kind == AccountKind::Application && self.is_or_was_of_tenant(name) {
-            writes.push((former_key_mark(&key), account.is_none().then(|| json!({}))));
-        }
-        let (is_default, is_removal) = (self.is_default(kind, name), account.is_none());
-        let is_configured_key =
-            kind == AccountKind::Application && (is_default || self.bootstrap_ids.read().contains(name));
-        if (is_configured_key && is_removal) || (self.is_removed(kind, name) && !is_removal) {
-            writes.push((REMOVED_KEYS.key(&derived_id(name)), is_removal.then(|| json!({}))));
-        }
-        writes.push((key, account.map(|account| json!(account))));
-        let written = records::write(&self.node, writes).await;
-        if kind == AccountKind::User && is_default {
-            // The default user returns after its removal, but not with a password that it had before.
-            if is_removal {
-                first_password::remove(&self.node, 0).await;
-            }
-            self.update_first_password().await;
-        }
-        written
-    }
-
     /// True for the name of the account that the configuration defines.
     pub fn is_default(&self, kind: AccountKind, name: &str) -> bool {
         self.first_accounts.read().for_kind(kind).is_some_and(|(first, _)| first == name)
-    }
-
-    /// Refuses an account that cannot belong to a tenant.
-    pub fn check_tenant_account(&self, kind: AccountKind, name: &str) -> Result<()> {
-        // The deletion of the tenant would bring it back, as an administrator with the configured password.
-        if self.is_default(kind, name) {
-            return Err(Refusal::bad_parameter("the default account cannot belong to a tenant"));
-        }
-        if kind == AccountKind::Application && self.bootstrap_ids.read().contains(name) {
-            return Err(Refusal::bad_parameter(BOOTSTRAP_WITH_TENANT));
-        }
-        Ok(())
     }
 
     /// True if the API key with this id belongs to a tenant, or did so when it was removed.
@@ -237,17 +196,12 @@ impl Accounts {
         let password = password.to_owned();
         let renewed = run_blocking(move || passwords::hash(password.as_bytes())).await;
         // The password may have changed meanwhile.
-        if let (Ok(Some(hash)), Some(account)) = (renewed, stored())
-            && let Err(why) = self.write(kind, name, Some(Account { hash, ..account })).await
+        if let (Ok(Some(hash)), Some(_)) = (renewed, stored())
+            && let Err(why) =
+                self.write(kind, name, AccountChange::of_secret(AccountSecret::Hash(hash)), Policy::Change).await
         {
             tracing::warn!(name, why = why.message, "an account keeps the password hash of EMQ X 4.4");
         }
-    }
-
-    /// Stores the hash of a user's new password. The account is read again, as its role or tenant may have changed meanwhile.
-    pub async fn set_user_hash(&self, name: &str, hash: String) -> Result<()> {
-        let account = self.find(AccountKind::User, name).ok_or_else(|| Refusal::not_found("the user was removed"))?;
-        self.write(AccountKind::User, name, Some(Account { hash, ..account })).await
     }
 
     /// The default secret for new applications that are created without one.
@@ -265,135 +219,6 @@ impl Accounts {
             None => (first == name).then(|| digest(&[key, name, user_password.reveal()])),
         }
     }
-
-    /// Creates the applications of `management.bootstrap_apps_file`. As in 4.4, existing ones get the secrets of the file again. An
-    /// invalid line is only reported.
-    pub async fn create_bootstrap_apps(&self) {
-        self.read_bootstrap_file(Lines::All).await;
-        self.is_bootstrapped.send_replace(true);
-    }
-
-    /// Applies the lines of that file that are new or have another secret.
-    pub async fn update_bootstrap_apps(&self) {
-        self.read_bootstrap_file(Lines::Edited).await;
-    }
-
-    /// Waits until the applications of the file exist. Programs use their keys as soon as the node is healthy.
-    pub async fn wait_for_bootstrap_apps(&self) {
-        let mut is_bootstrapped = self.is_bootstrapped.subscribe();
-        let _ = tokio::time::timeout(BOOTSTRAP_TIMEOUT, is_bootstrapped.wait_for(|is_done| *is_done)).await;
-    }
-
-    async fn read_bootstrap_file(&self, lines: Lines) {
-        let settings = self.node.settings();
-        let Some(file) = &settings.management.bootstrap_apps_file else {
-            self.bootstrap_ids.write().clear();
-            return;
-        };
-        // Reject a password file of Mosquitto: it has the same form, and its hashes would become secrets of administrators.
-        let read = text_file::read(file, None).map_err(|error| error.to_string());
-        let text = match read.and_then(|text| {
-            foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Accounts).map_or(Ok(text), Err)
-        }) {
-            Ok(text) => text,
-            Err(error) => {
-                tracing::error!(file = %file.display(), %error, "management.bootstrap_apps_file cannot be read");
-                return;
-            }
-        };
-        let mut seen = SeenPasswords::load(&self.node).await;
-        *self.bootstrap_ids.write() =
-            text.lines().filter_map(|line| Some(line.trim().split_once(':')?.0.to_owned())).collect();
-        for (line, text) in (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty()) {
-            let parse = if settings.management.api_v5 { parse_api_key } else { parse_application };
-            let created = match parse(text.trim()) {
-                Ok(application) => self.create_configured_application(application, lines, &mut seen).await,
-                Err(why) => Err(Refusal::bad_parameter(why)),
-            };
-            if let Err(why) = created {
-                let (file, why) = (file.display(), why.message);
-                tracing::error!(%file, line, why, "an application of this line is not created");
-            }
-        }
-        seen.save().await;
-    }
-
-    async fn create_configured_application(
-        &self,
-        application: ConfiguredApplication<'_>,
-        lines: Lines,
-        seen: &mut SeenPasswords,
-    ) -> Result<()> {
-        let ConfiguredApplication { id, secret, name, role } = application;
-        let kind = AccountKind::Application;
-        let known = self.node.access_control().lists().account(kind, id).cloned();
-        if self.is_or_was_of_tenant(id) {
-            return Err(Refusal::bad_parameter(BOOTSTRAP_WITH_TENANT));
-        }
-        let line = Line::new(&self.node, "application", id, secret);
-        let is_unchanged = seen.see(&line) == LineState::Unchanged;
-        if self.is_removed(kind, id) && line.was_in_force() {
-            return Ok(());
-        }
-        if is_unchanged && (lines == Lines::Edited || (known.is_some() && line.is_outdated())) {
-            return Ok(());
-        }
-        let (before, secret) = (known.clone(), secret.to_owned());
-        let hash = run_blocking(move || {
-            let is_same = |known: &Account| passwords::verify(&known.hash, secret.as_bytes());
-            before.filter(is_same).map(|known| known.hash).or_else(|| passwords::hash(secret.as_bytes()))
-        });
-        let account = Account {
-            hash: hash.await?.ok_or_else(|| Refusal::bad_parameter("the secret is too long"))?,
-            // Keep the role of an existing application, because an operator may have restricted it since.
-            role: role.or(known.as_ref().map(|known| known.role)).unwrap_or(Role::Administrator),
-            name,
-            description: "Bootstrapped From File".to_owned(),
-            enabled: true,
-            expires_at: None,
-            created_at: known.as_ref().map_or(Some(now_secs()), |known| known.created_at),
-            tenant: None,
-        };
-        line.record(&account.hash).await;
-        if known.as_ref() == Some(&account) {
-            return Ok(());
-        }
-        self.write(kind, id, Some(account)).await
-    }
-}
-
-/// The lines of `management.bootstrap_apps_file` that are applied.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Lines {
-    All,
-    Edited,
-}
-
-/// A line of `management.bootstrap_apps_file`.
-struct ConfiguredApplication<'a> {
-    id: &'a str,
-    secret: &'a str,
-    name: String,
-    role: Option<Role>,
-}
-
-/// Reads `id:secret`. The secret may have colons.
-fn parse_application(line: &str) -> std::result::Result<ConfiguredApplication<'_>, &'static str> {
-    let is_valid = |(id, secret): &(&str, &str)| validate_account_name(id).is_ok() && !secret.is_empty();
-    let (id, secret) = line.split_once(':').filter(is_valid).ok_or("it is not id:secret")?;
-    Ok(ConfiguredApplication { id, secret, name: "bootstraped".to_owned(), role: None })
-}
-
-/// Reads `key:secret` or `key:secret:role`. Each API key needs a name of its own.
-fn parse_api_key(line: &str) -> std::result::Result<ConfiguredApplication<'_>, &'static str> {
-    let mut fields = line.splitn(3, ':');
-    let (id, secret) = (fields.next().unwrap_or_default(), fields.next().unwrap_or_default());
-    if !auth::is_valid_name(id) || id.is_empty() || id.starts_with('#') || secret.is_empty() {
-        return Err("it is not key:secret or key:secret:role");
-    }
-    let role = fields.next().map(|word| Role::parse(word).ok_or("the role is not viewer, operator or administrator"));
-    let name = format!("from_bootstrap_file_{}", derived_id(id));
-    Ok(ConfiguredApplication { id, secret, name, role: role.transpose()? })
 }
 
 /// The default application and the default dashboard user from the configuration, each with its name.
@@ -449,44 +274,10 @@ impl DefaultAccounts {
     }
 }
 
-/// Returns the name if it is valid for an account.
-pub fn validate_account_name(name: &str) -> Result<&str> {
-    let starts_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
-    let is_legal = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
-    match () {
-        () if name.len() > 256 => Err(Refusal::emqx4_message("0 < Length =< 256")),
-        () if starts_well && name.chars().all(is_legal) => Ok(name),
-        () => Err(Refusal::emqx4_message("required: ^[A-Za-z0-9]+[A-Za-z0-9-_]*$")),
-    }
-}
-
-pub async fn hash_password(secret: &str) -> Result<String> {
-    let secret = secret.to_owned();
-    let hash = run_blocking(move || passwords::hash(secret.as_bytes())).await?;
-    hash.ok_or_else(|| Refusal::bad_parameter("the secret is too long"))
-}
-
 pub fn random_secret() -> String {
     const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
     let letter = |byte: u8| char::from(LETTERS[usize::from(byte % 32)]);
     platform::random::bytes::<32>().into_iter().map(letter).collect()
-}
-
-pub fn validate_password(password: &str) -> Result<()> {
-    let has = |kind: fn(&char) -> bool| usize::from(password.chars().any(|c| kind(&c)));
-    let kinds = has(char::is_ascii_alphabetic) + has(char::is_ascii_digit) + has(|c| !c.is_ascii_alphanumeric());
-    if !(8..=64).contains(&password.len()) {
-        return Err(Refusal::emqx4_message("The password length: 8-64"));
-    }
-    if !password.is_ascii() {
-        return Err(Refusal::emqx4_message("only ascii characters are allowed in the password"));
-    }
-    if kinds < 2 {
-        return Err(Refusal::emqx4_message(
-            "The password must contain at least two different kind of characters from groups of letters, numbers, and special characters",
-        ));
-    }
-    Ok(())
 }
 
 pub fn now_secs() -> u64 {

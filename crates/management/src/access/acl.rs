@@ -1,19 +1,21 @@
-//! Changes of the built-in ACL rules.
+//! The one check and the writes of the built-in ACL rules (ADR 0173). Names are those inside the namespace of a change.
 
 use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use auth::{AclEntry, AclRule, Kind, Lists, is_valid_name};
+use auth::{AclEntry, AclRule, Kind, Lists};
 use config::{Settings, SourcePurpose};
 use mqtt::tenant;
 use node::Node;
 use platform::Clock;
-use serde_json::json;
 use tokio::sync::Mutex;
 
+use super::check_name;
 use super::records;
 use super::tenant_state::check_tenant;
 use crate::Namespace;
+use crate::Policy;
 use crate::refusal::{Code, Refusal, Result, run_blocking};
 
 /// Maximum number of rules in a list, unless a named source sets `max_rules`.
@@ -27,18 +29,26 @@ const TENANT_TEXT_BYTES_MAX: usize = 512;
 /// Locked during a change, because its writes depend on the rules that exist.
 static TURN: Mutex<()> = Mutex::const_new(());
 
-/// The treatment of a name that has rules already.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum IfExists {
-    Replace,
-    Refuse,
-}
-
-/// Refuses a text that is neither a topic filter nor `eq ` and one.
-pub fn check_topic(topic: &str) -> Result<()> {
+/// Finds the mistakes that need no cluster in a rule of a stored name.
+pub fn check_rule(kind: Kind, stored: &str, AclRule { topic, action, only, .. }: &AclRule) -> Result<()> {
+    if kind != Kind::All {
+        check_name(kind, tenant::device_name(stored))?;
+    }
     let filter = topic.strip_prefix("eq ").unwrap_or(topic);
     if filter.contains('\0') || mqtt::topic::ParsedFilter::parse(filter, None).is_none() {
-        return Err(Refusal::new(Code::BadTopic, "bad_topic", format!("{topic} is no topic filter")));
+        return Err(Refusal {
+            field: "topic",
+            ..Refusal::new(Code::BadTopic, "bad_topic", format!("{topic} is no topic filter"))
+        });
+    }
+    if only.qos.iter().any(|qos| *qos > 2) {
+        return Err(Refusal::of_field("qos", "a QoS is 0, 1 or 2"));
+    }
+    if !action.covers_publishing() && only.retain.is_some() {
+        return Err(Refusal::of_field("retain", "only a right to publish can depend on the retain flag"));
+    }
+    if tenant::split(stored).is_some_and(|(_, name)| name.len().max(topic.len()) > TENANT_TEXT_BYTES_MAX) {
+        return Err(Refusal::of_field("topic", format!("a name or topic may have {TENANT_TEXT_BYTES_MAX} bytes")));
     }
     Ok(())
 }
@@ -48,20 +58,6 @@ pub fn check_topic(topic: &str) -> Result<()> {
 pub fn holders<'a>(lists: &'a Lists, namespace: &Namespace, kind: Kind) -> Vec<&'a str> {
     let names = lists.acl_holders(kind).into_iter().filter_map(|name| namespace.strip(name));
     names.filter(|name| kind != Kind::All || name.is_empty()).collect()
-}
-
-/// Checks the owner and the texts of new rules, if their stored name is that of a tenant.
-fn check_rules_of_tenant(node: &Node, stored: &str, rules: &[AclRule]) -> Result<()> {
-    tenant::of(stored).map_or(Ok(()), |owner| check_tenant(node, owner)).map_err(Refusal::bad_parameter)?;
-    check_texts_of_tenant(stored, rules)
-}
-
-pub fn check_texts_of_tenant(stored: &str, rules: &[AclRule]) -> Result<()> {
-    let Some((_, name)) = tenant::split(stored) else { return Ok(()) };
-    if rules.iter().map(|rule| rule.topic.len()).fold(name.len(), usize::max) > TENANT_TEXT_BYTES_MAX {
-        return Err(Refusal::bad_parameter(format!("a name or topic may have {TENANT_TEXT_BYTES_MAX} bytes")));
-    }
-    Ok(())
 }
 
 /// Refuses the account of a tenant a change that would remove a denial of the platform: any of this stored name, or one of a topic.
@@ -76,31 +72,25 @@ fn check_author(node: &Node, namespace: &Namespace, kind: Kind, stored: &str, to
     }
 }
 
-/// Refuses `added` rules if a tenant would then have too many. An empty list counts as one rule.
-fn check_capacity(
-    node: &Node,
-    namespace: &Namespace,
-    added: usize,
-    is_replaced: impl Fn(Kind, &str) -> bool,
-) -> Result<()> {
-    if namespace.is_platform() {
-        return Ok(());
+/// Refuses a change after which the tenant of a namespace would have too many rules. An empty list counts as one rule.
+fn check_capacity(node: &Node, namespace: &Namespace, added: usize, removed: usize) -> Result<()> {
+    let count = |tenant| node.access_control().lists().acl_count_of(tenant) + added;
+    match namespace.tenant().is_some_and(|tenant| count(tenant) > TENANT_RULES_MAX + removed) {
+        true => Err(Refusal::bad_parameter(format!("a tenant may have {TENANT_RULES_MAX} ACL rules"))),
+        false => Ok(()),
     }
-    let (lists, mut count) = (node.access_control().lists(), added);
-    for kind in [Kind::All, Kind::Username, Kind::ClientId] {
-        for name in holders(&lists, namespace, kind).into_iter().filter(|name| !is_replaced(kind, name)) {
-            count += lists.acl_entries_of_name(kind, &namespace.qualify(name)).count().max(1);
-        }
-    }
-    if count > TENANT_RULES_MAX {
-        return Err(Refusal::bad_parameter(format!("a tenant may have {TENANT_RULES_MAX} ACL rules")));
-    }
-    Ok(())
 }
 
-pub fn check_list(settings: &Settings, kind: Kind, name: &str, rules: &[AclRule]) -> Result<()> {
-    if kind != Kind::All && !is_valid_name(name) {
-        return Err(Refusal::bad_parameter("a name of 1 to 65535 bytes without NUL is needed"));
+/// Refuses new rules for a stored name whose tenant does not exist.
+fn check_owner(node: &Node, stored: &str) -> Result<()> {
+    tenant::of(stored).map_or(Ok(()), |owner| check_tenant(node, owner)).map_err(Refusal::bad_parameter)
+}
+
+/// Checks all rules of a stored name, and their size.
+pub fn check_list(settings: &Settings, kind: Kind, stored: &str, rules: &[AclRule]) -> Result<()> {
+    let name = tenant::device_name(stored);
+    if kind != Kind::All {
+        check_name(kind, name)?;
     }
     let whose = if kind == Kind::All { "all clients".to_owned() } else { format!("the {} {name}", kind.as_str()) };
     let refusal = |why: String| Refusal::bad_parameter(format!("the list of {whose}: {why}"));
@@ -109,7 +99,7 @@ pub fn check_list(settings: &Settings, kind: Kind, name: &str, rules: &[AclRule]
         return Err(refusal(format!("it exceeds the limit of {most} rules or {} MB", LIST_BYTES_MAX >> 20)));
     }
     for (number, rule) in (1..).zip(rules) {
-        check_topic(&rule.topic).map_err(|why| refusal(format!("rule {number}: {}", why.message)))?;
+        check_rule(kind, stored, rule).map_err(|why| refusal(format!("rule {number}: {}", why.message)))?;
     }
     Ok(())
 }
@@ -118,53 +108,73 @@ pub fn check_list(settings: &Settings, kind: Kind, name: &str, rules: &[AclRule]
 pub async fn replace(
     node: &Arc<Node>,
     namespace: Namespace,
-    kind: Kind,
-    lists: BTreeMap<String, Vec<AclRule>>,
-    if_exists: IfExists,
+    lists: BTreeMap<(Kind, String), Vec<AclRule>>,
+    policy: Policy,
 ) -> Result<()> {
     let (_turn, reader) = (TURN.lock().await, node.clone());
     let writes = run_blocking(move || {
-        let (settings, mut writes) = (reader.settings(), Vec::new());
-        let added = lists.values().map(|rules| rules.len().max(1)).sum();
-        check_capacity(&reader, &namespace, added, |of, name| of == kind && lists.contains_key(name))?;
-        for (name, rules) in lists {
-            check_list(&settings, kind, &name, &rules)?;
+        let (settings, mut writes, mut added, mut removed) = (reader.settings(), Vec::new(), 0, 0);
+        for ((kind, name), rules) in lists {
             let stored = namespace.qualify(&name);
-            check_rules_of_tenant(&reader, &stored, &rules)?;
+            check_list(&settings, kind, &stored, &rules)?;
+            check_owner(&reader, &stored)?;
             check_author(&reader, &namespace, kind, &stored, None)?;
             let known = reader.access_control().lists();
-            if if_exists == IfExists::Refuse && known.acl_rules(kind, &stored).is_some() {
-                let message = format!("the {} {name} has rules already", kind.as_str());
-                return Err(Refusal::new(Code::BadParameter, "existed", message));
+            let taken =
+                |refusal| Refusal { message: format!("the {} {name} has rules already", kind.as_str()), ..refusal };
+            if policy.admits(known.acl_count(kind, &stored) > 0, "", "").map_err(taken)? {
+                (added, removed) = (added + rules.len().max(1), removed + known.acl_count(kind, &stored));
+                let replacement =
+                    if namespace.is_by_tenant() { Lists::replacement_of_acl } else { Lists::replacement_by_platform };
+                writes.extend(replacement(&known, kind, &stored, rules, Clock::epoch().0));
             }
-            let replacement =
-                if namespace.is_by_tenant() { Lists::replacement_of_acl } else { Lists::replacement_by_platform };
-            writes.extend(replacement(&known, kind, &stored, rules, Clock::epoch().0));
         }
-        Ok(writes)
+        check_capacity(&reader, &namespace, added, removed).map(|()| writes)
     });
     records::write_many(node, writes.await??).await
 }
 
-/// Puts a rule before all others of a name.
-pub async fn add_in_front(node: &Node, namespace: &Namespace, kind: Kind, name: &str, rule: AclRule) -> Result<()> {
+/// Puts each rule before all others of its name, and returns the outcome of each.
+pub async fn add_in_front(
+    node: &Arc<Node>,
+    namespace: Namespace,
+    rules: Vec<(Kind, String, AclRule)>,
+) -> Result<Vec<Result<()>>> {
+    let (_turn, reader) = (TURN.lock().await, node.clone());
+    let (outcomes, writes) = run_blocking(move || {
+        // Each name that has got a rule has its number of new records, and their latest time.
+        let (node, mut writes, mut pending) = (&reader, Vec::new(), HashMap::<(Kind, String), (usize, u64)>::new());
+        let add = |(kind, name, rule): (Kind, String, AclRule)| {
+            let stored = namespace.qualify(&name);
+            check_rule(kind, &stored, &rule)?;
+            check_owner(node, &stored)?;
+            check_author(node, &namespace, kind, &stored, Some(&rule.topic))?;
+            check_capacity(node, &namespace, writes.len() + 1, 0)?;
+            let ((added, latest), lists) = (pending.entry((kind, name)).or_default(), node.access_control().lists());
+            // The shards, which all tenants share, search the rules of a name one by one.
+            if !namespace.is_platform() && lists.acl_count(kind, &stored) + *added >= RULES_MAX {
+                return Err(Refusal::bad_parameter(format!("a name of a tenant may have {RULES_MAX} ACL rules")));
+            }
+            let created_at = lists.next_acl_time(kind, &stored, Clock::epoch().0.max(*latest + 1));
+            let by_platform = tenant::is_reserved(&stored) && !namespace.is_by_tenant();
+            for action in rule.action.single_actions() {
+                let (topic, only) = (rule.topic.clone(), rule.only.clone());
+                let record = AclEntry { topic, action: *action, allow: rule.allow, only, created_at, by_platform };
+                writes.push((record.key(kind, &stored), records::encode(&record)));
+                (*added, *latest) = (*added + 1, created_at);
+            }
+            Ok(())
+        };
+        (Vec::from_iter(rules.into_iter().map(add)), writes)
+    })
+    .await?;
+    records::write_many(node, writes).await.map(|()| outcomes)
+}
+
+/// Writes the records of ACL rules from an export, which keep their times and authors.
+pub async fn restore(node: &Arc<Node>, rules: Vec<(Vec<u8>, Vec<u8>)>) -> Result<()> {
     let _turn = TURN.lock().await;
-    let name = &namespace.qualify(name);
-    check_rules_of_tenant(node, name, std::slice::from_ref(&rule))?;
-    check_author(node, namespace, kind, name, Some(&rule.topic))?;
-    check_capacity(node, namespace, 1, |_, _| false)?;
-    // The shards, which all tenants share, search the rules of a name one by one.
-    if !namespace.is_platform() && node.access_control().lists().acl_entries_of_name(kind, name).count() >= RULES_MAX {
-        return Err(Refusal::bad_parameter(format!("a name of a tenant may have {RULES_MAX} ACL rules")));
-    }
-    let created_at = node.access_control().lists().next_acl_time(kind, name, Clock::epoch().0);
-    let by_platform = tenant::is_reserved(name) && !namespace.is_by_tenant();
-    let records = rule.action.single_actions().iter().map(|action| {
-        let (topic, only) = (rule.topic.clone(), rule.only.clone());
-        let record = AclEntry { topic, action: *action, allow: rule.allow, only, created_at, by_platform };
-        (record.key(kind, name), Some(json!(record)))
-    });
-    records::write(node, records.collect()).await
+    records::write_many(node, rules.into_iter().map(|(key, value)| (key, Some(value))).collect()).await
 }
 
 /// Removes the rules of a name for one topic. Returns `false` if there is none.
@@ -182,34 +192,28 @@ pub async fn delete_topic(
     records::write_many(node, writes).await.map(|()| exists)
 }
 
-/// Removes all rules of a name. Returns `false` if it has none.
-pub async fn delete(node: &Arc<Node>, namespace: &Namespace, kind: Kind, name: &str) -> Result<bool> {
-    let (_turn, name) = (TURN.lock().await, &namespace.qualify(name));
-    check_author(node, namespace, kind, name, None)?;
-    if node.access_control().lists().acl_rules(kind, name).is_none() {
-        return Ok(false);
-    }
-    let writes = node.access_control().lists().removal_of_acl(kind, name);
-    records::write_many(node, writes).await.map(|()| true)
-}
-
-/// Removes all rules of these stored names.
-pub async fn delete_many(node: &Arc<Node>, holders: Vec<(Kind, String)>) -> Result<()> {
-    let _turn = TURN.lock().await;
-    let removal = |(kind, name): &(Kind, String)| node.access_control().lists().removal_of_acl(*kind, name);
-    records::write_many(node, holders.iter().flat_map(removal).collect()).await
+/// Removes all rules of some names. Returns `false` if they have none.
+pub async fn delete(node: &Arc<Node>, namespace: Namespace, holders: Vec<(Kind, String)>) -> Result<bool> {
+    let (_turn, reader) = (TURN.lock().await, node.clone());
+    let removal = move || {
+        let mut writes = Vec::new();
+        for (kind, name) in holders {
+            let stored = namespace.qualify(&name);
+            check_author(&reader, &namespace, kind, &stored, None)?;
+            let lists = reader.access_control().lists();
+            writes.extend((lists.acl_count(kind, &stored) > 0).then(|| lists.removal_of_acl(kind, &stored)));
+        }
+        Ok::<_, Refusal>(writes.concat())
+    };
+    let writes = run_blocking(removal).await??;
+    let exists = !writes.is_empty();
+    records::write_many(node, writes).await.map(|()| exists)
 }
 
 /// Removes the rules of all names.
 pub async fn delete_all(node: &Arc<Node>) -> Result<()> {
-    let (_turn, reader) = (TURN.lock().await, node.clone());
-    let writes = run_blocking(move || {
-        let (access, mut writes) = (reader.access_control(), Vec::new());
-        for kind in [Kind::All, Kind::Username, Kind::ClientId] {
-            let names: Vec<String> = access.lists().acl_holders(kind).into_iter().map(str::to_owned).collect();
-            writes.extend(names.iter().flat_map(|name| access.lists().removal_of_acl(kind, name)));
-        }
-        writes
-    });
-    records::write_many(node, writes.await?).await
+    let of_kind = |kind| {
+        Vec::from_iter(node.access_control().lists().acl_holders(kind).into_iter().map(|name| (kind, name.to_owned())))
+    };
+    delete(node, Namespace::PLATFORM, [Kind::All, Kind::Username, Kind::ClientId].map(of_kind).concat()).await.map(drop)
 }

@@ -1,4 +1,4 @@
-//! Changes of bans, including the bans of the configuration.
+//! The one form, check and write of a ban (ADR 0173), and the bans of the configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,11 +7,11 @@ use auth::{Ban, BanTarget, Kind, Lists, ban_file};
 use mqtt::tenant;
 use node::Node;
 use platform::Clock;
-use serde_json::json;
 
 use super::records;
 use super::tenant_state::check_tenant;
 use crate::Namespace;
+use crate::Policy;
 use crate::refusal::{Refusal, Result, run_blocking};
 
 /// Maximum number of bans with a regular expression. Each CONNECT is matched against all of them.
@@ -25,6 +25,46 @@ const TENANT_BYTES_MAX: usize = 2_048;
 
 /// Locked between the count of the bans and the write that depends on it.
 static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+/// A ban with its kind and its stored name.
+#[derive(Clone)]
+pub struct NamedBan {
+    pub kind: Kind,
+    pub who: String,
+    pub ban: Ban,
+}
+
+impl NamedBan {
+    /// Returns a ban without an end that a request in this namespace sets now.
+    pub fn new(namespace: &Namespace, kind: Kind, who: &str, by: String, reason: Option<String>) -> NamedBan {
+        let (reason, by_tenant) = (reason.unwrap_or_default(), namespace.is_by_tenant());
+        let who = Ban::canonical_name(kind, &namespace.qualify(who));
+        NamedBan { kind, who, ban: Ban { by, reason, at: now_secs(), until: None, by_tenant } }
+    }
+
+    /// Finds the mistakes that need no cluster.
+    pub fn check(&self) -> Result<()> {
+        let NamedBan { kind, who, ban } = self;
+        BanTarget::parse(*kind, who).map_err(|why| Refusal::of_field("who", why))?;
+        if tenant::of(who).is_some() && who.len() + ban.by.len() + ban.reason.len() > TENANT_BYTES_MAX {
+            return Err(Refusal::bad_parameter(format!(
+                "who, by and reason may have {TENANT_BYTES_MAX} bytes together"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Checks the ban against its tenant, and against the stored ban of its name.
+    fn admit(&self, node: &Node, namespace: &Namespace) -> Result<()> {
+        self.check()?;
+        check_author(node, namespace, self.kind, &self.who)?;
+        tenant::of(&self.who).map_or(Ok(()), |owner| check_tenant(node, owner)).map_err(Refusal::bad_parameter)?;
+        match namespace.is_platform() || self.ban.is_active(now_secs()) {
+            true => Ok(()),
+            false => Err(Refusal::of_field("until", "until must be in the future")),
+        }
+    }
+}
 
 /// Returns the bans of a namespace that are in force, under their names there.
 pub fn list<'a>(lists: &'a Lists, namespace: &Namespace) -> Vec<(Kind, &'a str, &'a Ban)> {
@@ -61,70 +101,55 @@ fn check_author(node: &Node, namespace: &Namespace, kind: Kind, who: &str) -> Re
     }
 }
 
-/// Adds or replaces a ban, which ends the sessions of its clients on all nodes.
-pub async fn write(node: &Node, namespace: &Namespace, kind: Kind, who: &str, ban: &Ban) -> Result<()> {
-    BanTarget::parse(kind, who).map_err(Refusal::bad_parameter)?;
-    let _turn = TURN.lock().await;
-    check_author(node, namespace, kind, who)?;
-    check_limits(node, kind, who, ban).map_err(Refusal::bad_parameter)?;
-    records::write(node, vec![(Ban::key(kind, who), Some(json!(ban)))]).await
-}
-
-/// Checks a new ban against the limits of its tenant, or of the platform.
-fn check_limits(node: &Node, kind: Kind, who: &str, ban: &Ban) -> std::result::Result<(), String> {
-    if let Some(owner) = tenant::of(who) {
-        check_tenant(node, owner)?;
-        check_texts(who, ban)?;
-        if !ban.is_active(now_secs()) {
-            return Err("until must be in the future".to_owned());
+/// Writes all bans, or none. A ban ends the sessions of its clients on all nodes. One that has ended removes the ban of its name.
+pub async fn write(node: &Arc<Node>, namespace: &Namespace, bans: Vec<NamedBan>, policy: Policy) -> Result<()> {
+    let (_turn, mut admitted) = (TURN.lock().await, Vec::new());
+    for it in bans {
+        it.admit(node, namespace)?;
+        if policy.admits(find(node, it.kind, &it.who).is_some(), "ban of", &it.who)? {
+            admitted.push(it);
         }
     }
-    let added = [(kind, Ban::canonical_name(kind, who))];
-    check_counts(node, &added, &added)
-}
-
-pub fn check_texts(who: &str, ban: &Ban) -> std::result::Result<(), String> {
-    let is_long = tenant::of(who).is_some() && who.len() + ban.by.len() + ban.reason.len() > TENANT_BYTES_MAX;
-    if is_long { Err(format!("who, by and reason may have {TENANT_BYTES_MAX} bytes together")) } else { Ok(()) }
+    check_counts(node, &admitted, &[])?;
+    let record =
+        |it: &NamedBan| (Ban::key(it.kind, &it.who), records::encode(&it.ban).filter(|_| it.ban.is_active(now_secs())));
+    records::write_by(node, admitted.iter().map(record).collect(), policy).await
 }
 
 /// Refuses a change after which the owner of an added ban has too many. Tenants and the platform each count only their own.
-pub fn check_counts(
-    node: &Node,
-    added: &[(Kind, String)],
-    removed: &[(Kind, String)],
-) -> std::result::Result<(), String> {
-    let is_regex = |kind: Kind| matches!(kind, Kind::ClientIdRe | Kind::UsernameRe);
-    let limited = Vec::from_iter(added.iter().filter(|(kind, who)| is_regex(*kind) || tenant::of(who).is_some()));
-    if limited.is_empty() {
-        return Ok(());
-    }
-    let (lists, removed) =
-        (node.access_control().lists(), BTreeSet::from_iter(removed.iter().map(|(kind, who)| (*kind, who.as_str()))));
+pub fn check_counts(node: &Node, written: &[NamedBan], removed: &[(Kind, String)]) -> Result<()> {
+    let lists = node.access_control().lists();
     // Bans that have ended count until they are removed.
-    let kept = lists.bans(0).into_iter().map(|(kind, who, _)| (kind, who)).filter(|ban| !removed.contains(ban));
-    let mut counts = BTreeMap::<Option<&str>, (usize, usize)>::new();
-    for (kind, who) in kept.chain(limited.iter().map(|(kind, who)| (*kind, who.as_str()))) {
-        let (all, patterns) = counts.entry(tenant::of(who)).or_default();
-        (*all, *patterns) = (*all + 1, *patterns + usize::from(is_regex(kind)));
+    let is_stored = |kind, who: &str| lists.ban(kind, who, 0).is_some();
+    let added = written.iter().filter(|it| it.ban.is_active(now_secs()) && !is_stored(it.kind, &it.who));
+    let added = BTreeSet::from_iter(added.map(|it| (it.kind, it.who.as_str(), 1)));
+    let removed =
+        removed.iter().filter(|(kind, who)| is_stored(*kind, who)).map(|(kind, who)| (*kind, who.as_str(), -1));
+    let mut growth = BTreeMap::<Option<&str>, (isize, isize)>::new();
+    for (kind, who, step) in added.into_iter().chain(removed) {
+        let (all, patterns) = growth.entry(tenant::of(who)).or_default();
+        *all += step;
+        *patterns += if matches!(kind, Kind::ClientIdRe | Kind::UsernameRe) { step } else { 0 };
     }
-    limited.iter().try_for_each(|(kind, who)| {
-        let (owner, (all, patterns)) = (tenant::of(who), counts[&tenant::of(who)]);
+    for (owner, (all, patterns)) in growth {
+        let exceeds = |count: usize, growth: isize, most| growth > 0 && count.saturating_add_signed(growth) > most;
         let most = if owner.is_some() { TENANT_PATTERNS_MAX } else { PATTERNS_MAX };
-        match () {
-            () if is_regex(*kind) && patterns > most => {
-                Err(format!("at most {most} bans may have a regular expression"))
-            }
-            () if owner.is_some() && all > TENANT_BANS_MAX => Err(format!("a tenant may have {TENANT_BANS_MAX} bans")),
-            () => Ok(()),
+        if exceeds(lists.ban_pattern_count_of(owner), patterns, most) {
+            return Err(Refusal::bad_parameter(format!("at most {most} bans may have a regular expression")));
         }
-    })
+        if owner.is_some_and(|tenant| exceeds(lists.ban_count_of(tenant), all, TENANT_BANS_MAX)) {
+            return Err(Refusal::bad_parameter(format!("a tenant may have {TENANT_BANS_MAX} bans")));
+        }
+    }
+    Ok(())
 }
 
-/// Ends a ban. Returns `false` if there is none.
-pub async fn delete(node: &Node, namespace: &Namespace, kind: Kind, who: &str) -> Result<bool> {
-    check_author(node, namespace, kind, who)?;
-    records::remove(node, find(node, kind, who).is_some(), Ban::key(kind, who)).await
+/// Ends the bans of these kinds and stored names. Returns `false` if there is none.
+pub async fn delete(node: &Arc<Node>, namespace: &Namespace, mut bans: Vec<(Kind, String)>) -> Result<bool> {
+    bans.iter().try_for_each(|(kind, who)| check_author(node, namespace, *kind, who))?;
+    bans.retain(|(kind, who)| find(node, *kind, who).is_some());
+    records::write_many(node, bans.iter().map(|(kind, who)| (Ban::key(*kind, who), None)).collect()).await?;
+    Ok(!bans.is_empty())
 }
 
 /// Ends all bans of a namespace that the account of the request may change.
@@ -137,17 +162,20 @@ pub async fn delete_all(node: &Arc<Node>, namespace: &Namespace) -> Result<()> {
 }
 
 /// Creates the bans of `ban_bootstrap_file` that do not exist and have not ended.
-pub async fn create_configured(node: &Node) {
-    let (Some(file), now) = (node.settings().access.ban_bootstrap_file.clone(), now_secs()) else { return };
-    match run_blocking(move || ban_file::read_file(&file, now)).await {
-        Ok(Ok(bans)) => {
-            let active = bans.into_iter().filter(|(.., ban)| ban.is_active(now));
-            let records = active.map(|(kind, who, ban)| (Ban::key(kind, &who), json!(ban).to_string().into_bytes()));
-            let created = records::create(node, records.collect()).await;
-            tracing::info!(created, "read the bans of ban_bootstrap_file");
-        }
-        Ok(Err(why)) | Err(Refusal { message: why, .. }) => {
-            tracing::error!(why, "no ban of ban_bootstrap_file is created")
-        }
+pub async fn create_configured(node: &Arc<Node>) {
+    let Some(file) = node.settings().access.ban_bootstrap_file.clone() else { return };
+    let created = async {
+        let rows =
+            run_blocking(move || ban_file::read_file(&file, now_secs())).await?.map_err(Refusal::bad_parameter)?;
+        let bans =
+            rows.into_iter().map(|(kind, who, ban)| NamedBan { kind, who: Ban::canonical_name(kind, &who), ban });
+        // The other bans must hold, also if a tenant is missing.
+        let log = |why: &Refusal| tracing::error!(why = why.message, "a ban of ban_bootstrap_file is not created");
+        let valid = bans.filter(|it| it.admit(node, &Namespace::PLATFORM).inspect_err(log).is_ok());
+        write(node, &Namespace::PLATFORM, valid.collect(), Policy::Bootstrap).await
+    };
+    match created.await {
+        Ok(()) => tracing::info!("read the bans of ban_bootstrap_file"),
+        Err(why) => tracing::error!(why = why.message, "no ban of ban_bootstrap_file is created"),
     }
 }

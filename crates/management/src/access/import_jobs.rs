@@ -105,10 +105,6 @@ impl ImportJob {
         self.advance(Phase::Cancelled)
     }
 
-    pub(super) fn is_cancelled(&self) -> bool {
-        *self.phase.borrow() == Phase::Cancelled
-    }
-
     pub(super) async fn cancelled(&self) {
         drop(self.phase.subscribe().wait_for(|phase| *phase == Phase::Cancelled).await);
     }
@@ -117,8 +113,10 @@ impl ImportJob {
         self.advance(Phase::Hashing { total, since: Instant::now() });
     }
 
-    pub(super) fn count_hash(&self) {
+    /// Counts a hash. Returns `false` if the import was cancelled.
+    pub(super) fn begin_hash(&self) -> bool {
         self.hashed.fetch_add(1, Ordering::Relaxed);
+        *self.phase.borrow() != Phase::Cancelled
     }
 
     /// Returns `false` if the import was cancelled.

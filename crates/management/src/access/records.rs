@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::Node;
+use node::{Node, RecordWrite};
+use serde::Serialize;
 use serde_json::Value;
 
+use crate::Policy;
 use crate::refusal::{Code, Refusal, Result};
 
 /// Time limit for a write to reach this node's disk.
@@ -13,9 +15,6 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Number of records that the control thread writes at once.
 const BATCH: usize = 500;
-
-/// A key with its new value. `None` removes the record.
-type RecordWrite = (Vec<u8>, Option<Vec<u8>>);
 
 /// Writes records in the whole cluster, and removes those without a value. Returns once they are on this node's disk.
 pub async fn write(node: &Node, records: Vec<(Vec<u8>, Option<Value>)>) -> Result<()> {
@@ -38,17 +37,24 @@ pub async fn write_many(node: &Arc<Node>, records: Vec<RecordWrite>) -> Result<(
     task.await.map_err(|_| Refusal::stopping())?
 }
 
-/// Writes those records of the configuration that do not exist, and returns their number. Any write of an operator wins.
-pub async fn create(node: &Node, records: Vec<(Vec<u8>, Vec<u8>)>) -> usize {
-    let mut created = 0;
-    for batch in records.chunks(BATCH) {
-        created += node.create_records(batch.to_vec()).await;
+/// Like [`write_many`]. With [`Policy::Bootstrap`] it only creates the records that have never existed.
+pub async fn write_by(node: &Arc<Node>, records: Vec<RecordWrite>, policy: Policy) -> Result<()> {
+    if policy != Policy::Bootstrap {
+        return write_many(node, records).await;
     }
-    created
+    for batch in records.chunks(BATCH) {
+        node.create_records(batch.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect())
+            .await;
+    }
+    Ok(())
+}
+
+pub fn encode(value: &impl Serialize) -> Option<Vec<u8>> {
+    Some(serde_json::to_vec(value).expect("the keys of a record are texts"))
 }
 
 /// Like [`write`], for a few encoded records.
-pub(super) async fn write_batch(node: &Node, records: Vec<RecordWrite>) -> Result<()> {
+async fn write_batch(node: &Node, records: Vec<RecordWrite>) -> Result<()> {
     let written = node.write_records(records);
     match tokio::time::timeout(DISK_TIMEOUT, written).await {
         Ok(Ok(true)) => Ok(()),

@@ -165,7 +165,7 @@ async fn plan_sections(admin: &Admin, manifest: Manifest, requester: &Requester,
     let settings = settings::plan(admin, &manifest.settings, requester, plan).await;
     let users = users::plan(node, manifest.users, &manifest.settings, plan).await?;
     let (acl, bans) = (acl::plan(node, &manifest.acl, plan), bans::plan(node, &manifest.bans, plan));
-    let checked = accounts::check(&manifest.accounts, &manifest.api_keys, plan);
+    let checked = accounts::declare(&manifest.accounts, &manifest.api_keys, plan);
     let accounts = accounts::plan(admin, checked, requester, plan).await?;
     let checked = declared::check(&manifest.queues, &manifest.streams, plan);
     let declared = declared::plan(node, checked, plan).await;

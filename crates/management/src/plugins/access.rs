@@ -32,7 +32,7 @@ pub(super) fn prepare_built_in_auth<'a>(
     Ok(Box::pin(async move {
         install_auth_sources(admin, sources).await;
         if after.modules.plugins.is_on(name) {
-            users::update_configured(&admin.node, before).await;
+            users::configured::update_configured(&admin.node, before).await;
             admin.node.recheck_acl();
         }
     }))

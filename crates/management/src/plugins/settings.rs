@@ -112,7 +112,8 @@ impl Plugins {
         let edited = report.changes.iter().filter(|it| it.effect == SettingEffect::Live).map(|it| it.name.clone());
         let warnings = next.warnings_since(Snapshot::of(&admin.node), edited.collect(), section == ReloadSection::All);
         report.warnings.extend(warnings.await);
-        let hidden = crate::access::users::with_hidden_passwords(&admin.node, &after, &before.access.users).await;
+        let hidden =
+            crate::access::users::configured::with_hidden_passwords(&admin.node, &after, &before.access.users).await;
         report.warnings.extend(security::hidden_passwords(&hidden).map(|finding| finding.to_string()));
         if mode == ApplyMode::DryRun {
             return Ok(report);
@@ -130,9 +131,9 @@ impl Plugins {
             commit.await;
         }
         if keys.iter().any(|key| key.starts_with("auth.source.")) {
-            crate::access::users::update_configured(&admin.node, &before).await;
+            crate::access::users::configured::update_configured(&admin.node, &before).await;
         }
-        crate::access::users::delete_withdrawn(&admin.node, &before).await;
+        crate::access::users::configured::delete_withdrawn(&admin.node, &before).await;
         admin.accounts.apply_default_passwords().await;
         if section == ReloadSection::All {
             admin.accounts.update_bootstrap_apps().await;

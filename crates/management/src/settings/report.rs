@@ -60,7 +60,7 @@ impl Report {
         let unloaded = before.modules.plugins.enabled_names().filter(|name| !after.modules.plugins.is_on(name));
         warnings.extend(unloaded.map(|name| format!("this unloads {name}, as plugins.enabled does not list it")));
         for user in &before.access.users {
-            if crate::access::users::is_withdrawn(user, before, after) {
+            if crate::access::users::configured::is_withdrawn(user, before, after) {
                 let name = &user.name;
                 warnings.insert(format!(
                     "this deletes the built-in user {name}, unless it existed before or has another password"

@@ -1,28 +1,26 @@
 //! The users of the dashboard and the API keys in a manifest.
 
-use auth::passwords::{self, PASSWORD_BYTES_MAX};
-use auth::{Account, AccountKind, Role};
+use auth::{Account, AccountKind, Role, passwords};
 use config::secrets::HIDDEN;
 
-use crate::access::accounts::{hash_password, now_secs, validate_account_name, validate_password};
+use crate::access::accounts::{AccountChange, AccountSecret, now_secs};
 use crate::manifest::entries::{AccountEntry, ApiKeyEntry};
 use crate::manifest::owners::{EntryKey, Section};
 use crate::manifest::plan::{Plan, differing};
 use crate::manifest::progress;
 use crate::refusal::Mistake;
 use crate::{Admin, Requester, Result};
+use crate::{Policy, Refusal};
 
 /// An entry of either section.
 pub struct Declared {
     index: usize,
     key: EntryKey,
-    /// The account without its hash.
-    account: Account,
-    secret: Option<String>,
+    change: AccountChange,
 }
 
-/// The accounts to write, each with its new secret, or to remove.
-pub struct Writes(Vec<(EntryKey, Option<Account>, Option<String>)>);
+/// The accounts to change, or to remove.
+pub struct Writes(Vec<(EntryKey, Option<AccountChange>)>);
 
 fn kind_of(section: Section) -> AccountKind {
     if section == Section::Accounts { AccountKind::User } else { AccountKind::Application }
@@ -32,70 +30,52 @@ fn secret_field(section: Section) -> &'static str {
     if section == Section::Accounts { "password" } else { "secret" }
 }
 
-pub fn check(users: &[AccountEntry], keys: &[ApiKeyEntry], plan: &mut Plan) -> Vec<Declared> {
-    let account = |role, tenant: &Option<String>, description: &String| Account {
-        hash: String::new(),
-        role,
-        name: String::new(),
-        description: description.clone(),
-        enabled: true,
-        expires_at: None,
-        created_at: Some(now_secs()),
-        tenant: tenant.clone(),
+/// Finds the mistakes that need no cluster. An entry with a secret counts as a new one.
+pub fn check(users: &[AccountEntry], keys: &[ApiKeyEntry], plan: &mut Plan) {
+    for Declared { index, key, change } in declare(users, keys, plan) {
+        plan.checked(key.0, index, change.check_new(kind_of(key.0), &key.1).map_err(to_mistake));
+    }
+}
+
+pub fn declare(users: &[AccountEntry], keys: &[ApiKeyEntry], plan: &mut Plan) -> Vec<Declared> {
+    let change = |secret: &Option<String>, role, tenant: &Option<String>, description: &String| AccountChange {
+        secret: secret.clone().filter(|it| it != HIDDEN).map(AccountSecret::Password),
+        role: Some(role),
+        description: Some(description.clone()),
+        enabled: Some(true),
+        expires_at: Some(None),
+        tenant: Some(tenant.clone()),
+        ..AccountChange::default()
     };
     let users = users.iter().enumerate().map(|(index, user)| Declared {
         index,
         key: EntryKey::named(Section::Accounts, &user.username),
-        account: account(user.role, &user.tenant, &user.tags),
-        secret: user.password.clone().filter(|it| it != HIDDEN),
+        change: change(&user.password, user.role, &user.tenant, &user.tags),
     });
     let keys = keys.iter().enumerate().map(|(index, key)| Declared {
         index,
         key: EntryKey::named(Section::ApiKeys, &key.app_id),
-        account: Account {
-            name: key.name.clone().unwrap_or_else(|| key.app_id.clone()),
-            enabled: key.status.unwrap_or(true),
-            expires_at: key.expired,
-            ..account(key.role, &key.tenant, &key.desc)
+        change: AccountChange {
+            name: Some(key.name.clone().unwrap_or_else(|| key.app_id.clone())),
+            enabled: Some(key.status.unwrap_or(true)),
+            expires_at: Some(key.expired),
+            ..change(&key.secret, key.role, &key.tenant, &key.desc)
         },
-        secret: key.secret.clone().filter(|it| it != HIDDEN),
     });
     let is_valid = |it: &Declared| {
-        let outcome = plan.declare(&it.key).and_then(|()| plan.check_tenant(it.account.tenant.as_deref()));
+        let tenant = it.change.tenant.as_ref().and_then(Option::as_deref);
+        let outcome = plan.declare(&it.key).and_then(|()| plan.check_tenant(tenant));
         plan.checked(it.key.0, it.index, outcome).is_some()
     };
     users.chain(keys).filter(is_valid).collect()
 }
 
-/// Checks the parts of an account that a run would write. Old accounts may have names and passwords that are refused today.
-fn check_change(
-    admin: &Admin,
-    it: &Declared,
-    known: Option<&Account>,
-    is_same_secret: bool,
-) -> std::result::Result<(), Mistake> {
-    let (EntryKey(section, name, ..), field) = (&it.key, secret_field(it.key.0));
-    match it.secret.as_deref().filter(|_| !is_same_secret) {
-        None if known.is_none() => return Err(("", format!("a new entry needs {field}, {field}_env or {field}_file"))),
-        None if it.secret.is_none() && known.is_some_and(|known| known.tenant != it.account.tenant) => {
-            return Err(super::moved_without_secret(field));
-        }
-        Some(secret) if !(1..=PASSWORD_BYTES_MAX).contains(&secret.len()) => {
-            return Err((field, format!("a {field} has 1 to {PASSWORD_BYTES_MAX} bytes")));
-        }
-        Some(secret) if *section == Section::Accounts => {
-            validate_password(secret).map_err(|why| (field, why.message))?
-        }
-        _ => {}
+/// Replaces the regular expression by which EMQ X 4.4 describes a name.
+fn to_mistake(refusal: Refusal) -> Mistake {
+    match refusal.field {
+        "name" => ("", "a name has up to 256 letters, digits, - and _, and begins with a letter or digit".to_owned()),
+        _ => refusal.into(),
     }
-    if known.is_none() && validate_account_name(name).is_err() {
-        return Err((
-            "",
-            "a name has up to 256 letters, digits, - and _, and begins with a letter or digit".to_owned(),
-        ));
-    }
-    let of_tenant = it.account.tenant.as_ref().map(|_| admin.accounts.check_tenant_account(kind_of(*section), name));
-    of_tenant.unwrap_or(Ok(())).map_err(|why| ("tenant", why.message))
 }
 
 pub async fn plan(admin: &Admin, declared: Vec<Declared>, requester: &Requester, plan: &mut Plan) -> Result<Writes> {
@@ -103,23 +83,31 @@ pub async fn plan(admin: &Admin, declared: Vec<Declared>, requester: &Requester,
     let is_caller = |key: &EntryKey| requester.account_kind == Some(kind_of(key.0)) && requester.account == key.1;
     progress::begin_step("comparing accounts and keys", declared.len());
     let pairs = Vec::from_iter(declared.into_iter().map(|it| (find(&it.key), it)));
-    let compared = progress::map_in_parallel(pairs, |(known, it)| match (known, &it.secret) {
-        (Some(known), Some(secret)) => passwords::verify(&known.hash, secret.as_bytes()),
-        (_, secret) => secret.is_none(),
+    let compared = progress::map_in_parallel(pairs, |(known, it)| {
+        known
+            .as_ref()
+            .zip(it.change.password())
+            .is_some_and(|(known, it)| passwords::verify(&known.hash, it.as_bytes()))
     });
     let mut writes = Vec::new();
-    for ((known, it), is_same_secret) in compared.await? {
-        plan.checked(it.key.0, it.index, check_change(admin, &it, known.as_ref(), is_same_secret));
-        let Declared { key, mut account, secret, .. } = it;
-        if let Some(known) = &known {
-            (account.hash, account.created_at) = (known.hash.clone(), known.created_at);
-        }
+    for ((known, Declared { index, key, mut change }), is_same_secret) in compared.await? {
+        // An old account may have a password that is refused today.
+        let has_secret = change.secret.take_if(|_| is_same_secret).is_some() || change.secret.is_some();
+        let field = secret_field(key.0);
+        let outcome = match &known {
+            None if !has_secret => Err(("", format!("a new entry needs {field}, {field}_env or {field}_file"))),
+            Some(known) if !has_secret && change.tenant.as_ref() != Some(&known.tenant) => {
+                Err(super::moved_without_secret(field))
+            }
+            _ => admin.accounts.admit(kind_of(key.0), &key.1, change.clone()).map_err(to_mistake),
+        };
+        let Some(account) = plan.checked(key.0, index, outcome) else { continue };
         let fields = known.map(|known| {
             differing([
-                (secret_field(key.0), !is_same_secret),
+                (field, change.secret.is_some()),
                 ("role", known.role != account.role),
                 ("tenant", known.tenant != account.tenant),
-                ("name", key.0 == Section::ApiKeys && known.name != account.name),
+                ("name", known.name != account.name),
                 (if key.0 == Section::ApiKeys { "desc" } else { "tags" }, known.description != account.description),
                 ("status", known.enabled != account.enabled),
                 ("expired", known.expires_at != account.expires_at),
@@ -131,7 +119,7 @@ pub async fn plan(admin: &Admin, declared: Vec<Declared>, requester: &Requester,
             if is_caller(&key) && !stays {
                 plan.report.needs_yes.push(format!("{}, which makes this run, loses its rights", key.1));
             }
-            writes.push((key, Some(account), secret.filter(|_| !is_same_secret)));
+            writes.push((key, Some(change)));
         }
     }
     for section in [Section::Accounts, Section::ApiKeys] {
@@ -145,7 +133,7 @@ pub async fn plan(admin: &Admin, declared: Vec<Declared>, requester: &Requester,
             plan.report
                 .needs_yes
                 .extend(is_caller(&key).then(|| format!("{}, which makes this run, is removed", key.1)));
-            writes.push((key, None, None));
+            writes.push((key, None));
         }
     }
     // The caller needs its key to finish an interrupted run.
@@ -156,11 +144,11 @@ pub async fn plan(admin: &Admin, declared: Vec<Declared>, requester: &Requester,
 impl Writes {
     pub async fn write(self, admin: &Admin) -> Result<()> {
         progress::begin_step("writing accounts", self.0.len());
-        for (EntryKey(section, name, ..), mut account, secret) in self.0 {
-            if let (Some(account), Some(secret)) = (&mut account, secret) {
-                account.hash = hash_password(&secret).await?;
+        for (EntryKey(section, name, ..), change) in self.0 {
+            match change {
+                Some(change) => drop(admin.accounts.write(kind_of(section), &name, change, Policy::Replace).await?),
+                None => admin.accounts.remove(kind_of(section), &name).await?,
             }
-            admin.accounts.write(kind_of(section), &name, account).await?;
             progress::advance();
         }
         Ok(())

@@ -7,7 +7,8 @@ use auth::{AclRule, Kind, Restriction};
 use node::Node;
 
 use super::{login_of, split_tenant};
-use crate::access::acl::{self, IfExists};
+use crate::Policy;
+use crate::access::acl;
 use crate::manifest::entries::{AclEntry, AclVerdict};
 use crate::manifest::owners::{EntryKey, Section};
 use crate::manifest::plan::{Plan, differing};
@@ -45,17 +46,10 @@ fn to_rule(entry: &AclEntry, plan: &Plan) -> std::result::Result<(Kind, String, 
     let (kind, name) = login_of(&entry.username, &entry.clientid)?.unwrap_or((Kind::All, ""));
     let stored = Namespace::new(entry.tenant.as_deref()).qualify(name);
     plan.check_tenant(entry.tenant.as_deref().or(mqtt::tenant::of(&stored)))?;
-    acl::check_topic(&entry.topic).map_err(|why| ("topic", why.message))?;
-    if entry.qos.iter().any(|qos| *qos > 2) {
-        return Err(("qos", "a QoS is 0, 1 or 2".to_owned()));
-    }
-    if !entry.action.covers_publishing() && entry.retain.is_some() {
-        return Err(("retain", "only a right to publish can depend on the retain flag".to_owned()));
-    }
     let (only, allow) =
         (Restriction { qos: entry.qos.clone(), retain: entry.retain }, entry.access == AclVerdict::Allow);
     let rule = AclRule { topic: entry.topic.clone(), action: entry.action, allow, only };
-    acl::check_texts_of_tenant(&stored, std::slice::from_ref(&rule)).map_err(|why| ("topic", why.message))?;
+    acl::check_rule(kind, &stored, &rule)?;
     Ok((kind, stored, rule))
 }
 
@@ -77,17 +71,13 @@ pub fn plan(node: &Node, entries: &[AclEntry], plan: &mut Plan) -> Writes {
 
 impl Writes {
     pub async fn write(&mut self, node: &Arc<Node>) -> Result<()> {
-        for kind in KINDS {
-            let of_kind = self.written.extract_if(.., |(of, _), _| *of == kind);
-            let lists = of_kind.map(|((_, stored), (_, rules))| (stored, rules)).collect();
-            acl::replace(node, Namespace::PLATFORM, kind, lists, IfExists::Replace).await?;
-        }
-        Ok(())
+        let lists = std::mem::take(&mut self.written).into_iter().map(|(holder, (_, rules))| (holder, rules));
+        acl::replace(node, Namespace::PLATFORM, lists.collect(), Policy::Replace).await
     }
 
     pub async fn remove(&self, node: &Arc<Node>) -> Result<()> {
         let holders = self.removed.iter().filter_map(|key| Some((Kind::parse(&key.2)?, key.1.clone())));
-        acl::delete_many(node, holders.collect()).await
+        acl::delete(node, Namespace::PLATFORM, holders.collect()).await.map(drop)
     }
 }
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use auth::{Ban, BanTarget, Kind};
-use node::{Node, RecordWrite};
+use node::Node;
 
 use super::split_tenant;
-use crate::access::bans::{self, now_secs};
-use crate::access::records;
+use crate::Policy;
+use crate::access::bans::{self, NamedBan, now_secs};
 use crate::manifest::entries::BanEntry;
 use crate::manifest::owners::{EntryKey, Section};
 use crate::manifest::plan::{Plan, differing};
@@ -18,9 +18,12 @@ const SECTION: Section = Section::Bans;
 /// The default of `by`, as in the API.
 const AUTHOR: &str = "user";
 
-pub struct Writes(Vec<RecordWrite>);
+pub struct Writes {
+    written: Vec<NamedBan>,
+    removed: Vec<(Kind, String)>,
+}
 
-pub fn check(entries: &[BanEntry], plan: &mut Plan) -> Vec<(EntryKey, Kind, Ban)> {
+pub fn check(entries: &[BanEntry], plan: &mut Plan) -> Vec<(EntryKey, NamedBan)> {
     let mut checked = |(index, entry)| {
         let outcome = to_ban(entry, plan);
         plan.checked(SECTION, index, outcome)
@@ -28,25 +31,23 @@ pub fn check(entries: &[BanEntry], plan: &mut Plan) -> Vec<(EntryKey, Kind, Ban)
     entries.iter().enumerate().filter_map(&mut checked).collect()
 }
 
-fn to_ban(entry: &BanEntry, plan: &mut Plan) -> std::result::Result<(EntryKey, Kind, Ban), Mistake> {
+fn to_ban(entry: &BanEntry, plan: &mut Plan) -> std::result::Result<(EntryKey, NamedBan), Mistake> {
     let kind = BanTarget::parse_kind(&entry.kind).map_err(|why| ("as", why))?;
-    let stored = Namespace::new(entry.tenant.as_deref()).qualify(&entry.who);
-    plan.check_tenant(entry.tenant.as_deref().or(mqtt::tenant::of(&stored)))?;
-    BanTarget::parse(kind, &stored).map_err(|why| ("who", why))?;
-    let key = EntryKey(SECTION, Ban::canonical_name(kind, &stored), entry.kind.clone(), String::new());
-    plan.declare(&key)?;
-    let by = entry.by.clone().unwrap_or_else(|| AUTHOR.to_owned());
-    let ban = Ban { by, reason: entry.reason.clone(), at: now_secs(), until: entry.until, by_tenant: false };
-    bans::check_texts(&stored, &ban).map_err(|why| ("", why))?;
-    Ok((key, kind, ban))
+    let (namespace, by) = (Namespace::new(entry.tenant.as_deref()), entry.by.as_deref().unwrap_or(AUTHOR));
+    let mut named = NamedBan::new(&namespace, kind, &entry.who, by.to_owned(), Some(entry.reason.clone()));
+    named.ban.until = entry.until;
+    plan.check_tenant(entry.tenant.as_deref().or(mqtt::tenant::of(&named.who)))?;
+    named.check()?;
+    let key = EntryKey(SECTION, named.who.clone(), entry.kind.clone(), String::new());
+    plan.declare(&key).map(|()| (key, named))
 }
 
 pub fn plan(node: &Node, entries: &[BanEntry], plan: &mut Plan) -> Writes {
-    let (mut writes, mut added, mut removed) = (Vec::new(), Vec::new(), Vec::new());
-    for (key, kind, ban) in check(entries, plan) {
-        let (known, is_active) = (bans::find(node, kind, &key.1), ban.is_active(now_secs()));
+    let mut written = Vec::new();
+    for (key, mut named) in check(entries, plan) {
+        let (known, ban) = (bans::find(node, named.kind, &named.who), &mut named.ban);
         let fields = match &known {
-            None if is_active => None,
+            None if ban.is_active(now_secs()) => None,
             // A ban that has ended may stay in the files.
             None => Some(Vec::new()),
             Some(Ban { by, reason, until, .. }) => Some(differing([
@@ -56,25 +57,27 @@ pub fn plan(node: &Node, entries: &[BanEntry], plan: &mut Plan) -> Writes {
             ])),
         };
         if plan.compare(&key, fields) {
-            let record = Ban { at: known.as_ref().map_or(ban.at, |known| known.at), ..ban };
-            writes.push((Ban::key(kind, &key.1), serde_json::to_vec(&record).ok().filter(|_| is_active)));
-            added.extend(known.is_none().then_some((kind, key.1)));
+            ban.at = known.map_or(ban.at, |known| known.at);
+            written.push(named);
         }
     }
     let exists = |key: &EntryKey| Kind::parse(&key.2).and_then(|kind| bans::find(node, kind, &key.1)).is_some();
-    for EntryKey(_, stored, kind, _) in plan.removals(SECTION, exists) {
-        removed.extend(Kind::parse(&kind).map(|kind| (kind, stored)));
+    let removed = plan.removals(SECTION, exists).into_iter().filter_map(|key| Some((Kind::parse(&key.2)?, key.1)));
+    let removed = Vec::from_iter(removed);
+    if let Err(why) = bans::check_counts(node, &written, &removed) {
+        plan.add_problem(SECTION, None, "", why.message);
     }
-    if let Err(why) = bans::check_counts(node, &added, &removed) {
-        plan.add_problem(SECTION, None, "", why);
-    }
-    writes.extend(removed.iter().map(|(kind, stored)| (Ban::key(*kind, stored), None)));
-    Writes(writes)
+    Writes { written, removed }
 }
 
 impl Writes {
     pub async fn write(self, node: &Arc<Node>) -> Result<()> {
-        records::write_many(node, self.0).await
+        // The new bans may need the room of the old ones. Otherwise they come first, so that no client slips in between.
+        if bans::check_counts(node, &self.written, &[]).is_err() {
+            bans::delete(node, &Namespace::PLATFORM, self.removed.clone()).await?;
+        }
+        bans::write(node, &Namespace::PLATFORM, self.written, Policy::Replace).await?;
+        bans::delete(node, &Namespace::PLATFORM, self.removed).await.map(drop)
     }
 }
 

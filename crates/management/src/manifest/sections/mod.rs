@@ -13,6 +13,7 @@ pub mod users;
 
 use auth::Kind;
 
+use crate::access::check_name;
 use crate::refusal::Mistake;
 
 /// Returns the kind and the name that `username` or `clientid` give; `None` without both.
@@ -26,8 +27,8 @@ fn login_of<'a>(
         (None, Some(name)) => (Kind::ClientId, name),
         (None, None) => return Ok(None),
     };
-    let invalid = || (kind.as_str(), "a name of 1 to 65535 bytes without NUL is needed".to_owned());
-    auth::is_valid_name(name).then_some(Some((kind, name.as_str()))).ok_or_else(invalid)
+    check_name(kind, name)?;
+    Ok(Some((kind, name)))
 }
 
 /// Splits a stored name into its tenant and the name inside it.

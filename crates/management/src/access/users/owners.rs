@@ -5,9 +5,8 @@ use std::sync::Once;
 use auth::{Kind, Lists, User};
 use node::Node;
 
-use super::tenant_state::check_tenant;
-use super::users::UserStore;
-use crate::{Refusal, Result};
+use super::{UserChange, UserStore};
+use crate::{Code, Refusal, Result};
 
 /// Maximum number of users up to which the accounts of a tenant can add more, and the size of their names in bytes.
 const TENANT_USERS_MAX: usize = 100_000;
@@ -15,34 +14,24 @@ const TENANT_NAME_BYTES_MAX: usize = 256;
 
 const KINDS: [Kind; 2] = [Kind::Username, Kind::ClientId];
 
-/// The fields of a user that a request sets, apart from the password. A missing one keeps its value.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct UserFields {
-    pub is_superuser: Option<bool>,
-    pub tenant: Option<String>,
-    pub is_platform: Option<bool>,
-}
-
 impl UserStore {
-    /// Returns a user with these fields, unless the caller may not set them.
-    pub(super) fn with_fields(&self, node: &Node, user: User, fields: &UserFields) -> Result<User> {
-        let (own, named) = (self.namespace.tenant(), fields.tenant.as_deref());
-        if named.is_some() && !self.namespace.includes(named) {
-            return Err(Refusal::bad_parameter("the user cannot belong to another tenant"));
+    /// Returns the tenant of a user after a change, unless the caller may not give it that one.
+    pub(super) fn owner_after(&self, node: &Node, change: &UserChange, known: Option<&User>) -> Result<Option<String>> {
+        if change.tenant.as_ref().is_some_and(|named| !self.namespace.includes(named.as_deref())) {
+            return Err(Refusal::of_field("tenant", "the user cannot belong to another tenant"));
         }
-        let tenant = own.or(named).or(user.tenant.as_deref()).map(str::to_owned);
-        let is_platform = fields.is_platform.unwrap_or(user.is_platform);
-        if let Some(tenant) = &tenant {
-            check_tenant(node, tenant).map_err(Refusal::bad_parameter)?;
-            if is_platform {
-                return Err(Refusal::bad_parameter("the user of a tenant cannot be a client of the platform"));
-            }
+        let named = change.tenant.as_ref().or(known.map(|user| &user.tenant)).and_then(Option::as_deref);
+        let tenant = self.namespace.tenant().or(named);
+        if known.is_none_or(|user| user.tenant.as_deref() != tenant) && self.is_foreign_name(node, &change.name, tenant)
+        {
+            let taken = Refusal::new(Code::BadParameter, "existed", "another login has this name");
+            return Err(Refusal { field: "tenant", ..taken });
         }
-        Ok(User { tenant, is_platform, is_superuser: fields.is_superuser.unwrap_or(user.is_superuser), ..user })
+        Ok(tenant.map(str::to_owned))
     }
 
     /// True if a user of `tenant` with this name would replace or hide the login of another owner, in any group.
-    pub fn is_foreign_name(&self, node: &Node, name: &str, tenant: Option<&str>) -> bool {
+    fn is_foreign_name(&self, node: &Node, name: &str, tenant: Option<&str>) -> bool {
         let lists = node.access_control().lists();
         // The platform may move a user to another tenant.
         let is_moved = |group: &str, kind| self.namespace.is_platform() && group == self.group && kind == self.kind;
@@ -50,9 +39,9 @@ impl UserStore {
         others.any(|(group, kind)| lists.stored_user(group, kind, name).is_some_and(|it| it.tenant() != tenant))
     }
 
-    /// Refuses new users that the account of a tenant may not add.
-    pub(super) fn check_additions(&self, node: &Node, names: &[&str]) -> Result<()> {
-        let Some(tenant) = self.namespace.tenant().filter(|_| self.is_tenant_account && !names.is_empty()) else {
+    /// Refuses a new user that the account of a tenant may not add. `added` is the number of those before it that are not written yet.
+    pub(super) fn check_addition(&self, node: &Node, name: &str, added: usize) -> Result<()> {
+        let Some(tenant) = self.namespace.tenant().filter(|_| self.is_tenant_account) else {
             return Ok(());
         };
         let refuse = |why: String| Err(Refusal::bad_parameter(why));
@@ -60,12 +49,12 @@ impl UserStore {
         if self.kind != Kind::Username {
             return refuse("only the platform can add a password for a client id".to_owned());
         }
-        if names.iter().any(|name| name.len() > TENANT_NAME_BYTES_MAX || mqtt::tenant::is_reserved(name)) {
+        if name.len() > TENANT_NAME_BYTES_MAX || mqtt::tenant::is_reserved(name) {
             return refuse(format!("a name may have {TENANT_NAME_BYTES_MAX} bytes, and not the prefix of tenants"));
         }
         // The names in a back end are unknown, and a built-in user would lock out the device that has its name there.
         let suffix = format!("@{tenant}");
-        if !names.iter().all(|name| name.ends_with(&suffix)) {
+        if !name.ends_with(&suffix) {
             if node.access_control().sources().has_external_logins() {
                 return refuse(format!(
                     "the name must end with {suffix}, as this cluster also has users in a back end"
@@ -81,14 +70,13 @@ impl UserStore {
             });
         }
         let lists = node.access_control().lists();
-        let count = |(group, kind): (&str, Kind)| {
-            lists.users_in(group, kind).filter(|(_, user)| user.tenant() == Some(tenant)).count()
-        };
         // A group may admit to a listener that is not meant for this tenant.
-        if !self.group.is_empty() && count((&self.group, self.kind)) == 0 {
+        if !self.group.is_empty()
+            && !lists.user_counts_of(tenant).any(|(group, kind, _)| group == self.group && kind == self.kind)
+        {
             return refuse("only the platform can add the first user of a tenant to this group".to_owned());
         }
-        if groups_and_kinds(&lists).map(count).sum::<usize>() + names.len() > TENANT_USERS_MAX {
+        if lists.user_counts_of(tenant).map(|(.., count)| count).sum::<usize>() + added >= TENANT_USERS_MAX {
             return refuse(format!("a tenant may have {TENANT_USERS_MAX} users"));
         }
         Ok(())
