@@ -3,8 +3,8 @@
 use crate::bus::handshake::Peer;
 use crate::cause::Cause;
 use crate::id::{Incarnation, NodeId};
+use crate::maps::{BucketDigests, Origin, Stamp};
 use crate::name::NodeName;
-use crate::replica::{BucketDigests, Origin, Stamp};
 
 /// A connection of a control lane, numbered by the driver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -255,7 +255,7 @@ pub enum Event {
     },
     /// A peer was authenticated by one of the additional cookies, which means that a cookie rotation is in progress.
     FurtherCookie(Box<Peer>),
-    /// The wall clocks of that member and of this node differ by more than [`crate::replica::SKEW_MAX`]. Reported once
+    /// The wall clocks of that member and of this node differ by more than [`crate::maps::SKEW_MAX`]. Reported once
     /// while it lasts.
     ClocksApart {
         /// The name of the member.

@@ -17,10 +17,10 @@ pub mod discovery;
 mod effects;
 mod id;
 mod machine;
+pub mod maps;
 pub mod member;
 mod name;
 mod now;
-pub mod replica;
 mod table;
 mod wire;
 
@@ -35,6 +35,6 @@ pub use machine::{
     Admission, Circumstances, DiscoveryMode, Identity, LinkState, Listing, Machine, MemberLink, ReplacedMember, Setup,
     StartError, Status, TableDigest,
 };
+pub use maps::{Origin, Stamp};
 pub use name::{NAME_BYTES_MAX, NameError, NodeName, PORT_BASE, port_of};
 pub use now::{Now, earlier};
-pub use replica::{Origin, Stamp};

@@ -35,11 +35,11 @@ use crate::effects::{
     Command, CommandId, DialId, DownReason, Effects, Event, LinkId, MapId, Outcome, TableId, WipeReason,
 };
 use crate::id::{ClusterId, Incarnation, NodeId};
+use crate::maps::{HybridClock, Origin, SKEW_MAX, Stamp, merge, put_entry};
 use crate::member::swim::Swim;
 use crate::member::{Member, State};
 use crate::name::NodeName;
 use crate::now::{Now, earlier};
-use crate::replica::{HybridClock, Origin, SKEW_MAX, Stamp, merge, put_entry};
 use crate::table::OwnedTables;
 use crate::{Cause, Digest};
 

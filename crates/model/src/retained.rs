@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use cluster::replica::{BucketDigests, Origin};
+use cluster::maps::{BucketDigests, Origin};
 use cluster::{Records, Stamp, VisitRecords};
 use config::Retainer;
 use mqtt::{Message, MessageRef};

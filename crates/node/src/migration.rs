@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use cluster::Records;
-use cluster::replica::{Origin, Stamp, TOMBSTONE_KEEP};
+use cluster::maps::{Origin, Stamp, TOMBSTONE_KEEP};
 use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
@@ -190,7 +190,7 @@ pub fn stamp_at(time: Epoch) -> Stamp {
 #[cfg(test)]
 mod tests {
     use cluster::VisitRecords;
-    use cluster::replica::BucketDigests;
+    use cluster::maps::BucketDigests;
 
     use super::*;
 

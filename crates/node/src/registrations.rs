@@ -6,7 +6,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use broker::retained::Tombstones;
-use cluster::replica::{BucketDigests, Origin, Stamp};
+use cluster::maps::{BucketDigests, Origin, Stamp};
 use cluster::{Records, VisitRecords};
 use parking_lot::RwLock;
 use platform::disk::{Change, Disk, RecordWrite};

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use broker::Stamp;
 use broker::retained::{RetainRefusal, Retained, RetainedSearch, RetainedTotal, counted_bytes};
-use cluster::replica::{BucketDigests, Origin};
+use cluster::maps::{BucketDigests, Origin};
 use cluster::{Records, VisitRecords};
 use config::Retainer;
 use mqtt::{Epoch, Message, MessageRef};

@@ -16,9 +16,9 @@ mod machine;
 mod options;
 mod overflow;
 mod record;
+mod send_queues;
 mod stall;
 mod stats;
-mod streams;
 #[cfg(test)]
 mod tests;
 mod turns;

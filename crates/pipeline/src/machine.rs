@@ -13,8 +13,8 @@ use crate::dead_letters::{DeadLetter, DeadLetters};
 use crate::health::ReceiverHealth;
 use crate::options::{Capacity, KeyOrdering, Options, SinkLimits};
 use crate::record::{Fate, Record, Time, fingerprint};
+use crate::send_queues::{Phase, QUEUE_BYTES, SendQueue, SendQueueId, SendQueues};
 use crate::stats::Stats;
-use crate::streams::{Phase, STREAM_BYTES, Stream, StreamId, Streams};
 use crate::turns::{CrossBufferOrder, PipelineActivity};
 use scan::{LookaheadScan, Sample};
 
@@ -33,7 +33,7 @@ pub struct Pipeline {
     limits: SinkLimits,
     /// New limits that change the lanes or the ordering. They take effect when no batch is in flight.
     next_limits: Option<SinkLimits>,
-    streams: Streams,
+    queues: SendQueues,
     /// The batches in flight, keyed by [`Batch::slot`].
     flights: BTreeMap<usize, InflightBatch>,
     /// The sequence number of a record that is held back for ordering, while a copy of it is sent to test the receiver. No
@@ -56,8 +56,8 @@ pub struct Pipeline {
 }
 
 struct InflightBatch {
-    /// The stream of the first record.
-    stream: StreamId,
+    /// The queue of the first record.
+    queue: SendQueueId,
     numbers: Vec<u64>,
     sent: Now,
     oldest: Epoch,
@@ -107,7 +107,7 @@ impl Pipeline {
             options,
             limits: SinkLimits { lanes: limits.lanes.max(1), ..limits },
             next_limits: None,
-            streams: Streams::default(),
+            queues: SendQueues::default(),
             flights: BTreeMap::new(),
             trial: None,
             count: 0,
@@ -128,7 +128,7 @@ impl Pipeline {
     pub fn configure(&mut self, options: Options, time: Time, out: &mut Effects) {
         self.options = options;
         self.health.breaker.restart_back_off();
-        self.streams.make_all_due_now(time.now);
+        self.queues.make_all_due_now(time.now);
         self.dead.trim(self.dead_letter_bytes_max());
         self.make_room(out);
     }
@@ -143,7 +143,7 @@ impl Pipeline {
         self.sample = None;
         self.count += 1;
         self.weight += record.memory_bytes();
-        if matches!(self.options.capacity, Capacity::Buffer(max) if record.memory_bytes() + STREAM_BYTES > max) {
+        if matches!(self.options.capacity, Capacity::Buffer(max) if record.memory_bytes() + QUEUE_BYTES > max) {
             return self.drop_record(number, record, "the record is larger than the buffer", out);
         }
         if let Some(record) = self.turns.hold_or_pass(number, record) {
@@ -153,18 +153,18 @@ impl Pipeline {
     }
 
     fn enqueue(&mut self, number: u64, record: Record, time: Time) {
-        self.enqueue_in(self.limits.stream_of(&record), number, record, time);
+        self.enqueue_in(self.limits.queue_of(&record), number, record, time);
     }
 
-    fn enqueue_in(&mut self, id: StreamId, number: u64, record: Record, time: Time) {
+    fn enqueue_in(&mut self, id: SendQueueId, number: u64, record: Record, time: Time) {
         let (size, batch_ms) = (self.batch_size(), self.options.batch_ms);
         let goes_alone = self.limits.order == KeyOrdering::ByKey && self.blame.is_suspect_key(record.key);
-        self.streams.edit(id, |stream| {
-            stream.insert(number, record);
-            match stream.phase {
-                Phase::Empty if goes_alone => stream.phase = Phase::Retrying(time.now),
-                Phase::Empty => stream.phase = Phase::Fresh(next_batch_due(stream, size, batch_ms, time)),
-                Phase::Fresh(at) if has_full_batch(stream, size) => stream.phase = Phase::Fresh(at.min(time.now)),
+        self.queues.edit(id, |queue| {
+            queue.insert(number, record);
+            match queue.phase {
+                Phase::Empty if goes_alone => queue.phase = Phase::Retrying(time.now),
+                Phase::Empty => queue.phase = Phase::Fresh(next_batch_due(queue, size, batch_ms, time)),
+                Phase::Fresh(at) if has_full_batch(queue, size) => queue.phase = Phase::Fresh(at.min(time.now)),
                 _ => {}
             }
         });
@@ -181,15 +181,15 @@ impl Pipeline {
         out.batches.extend(self.continue_scan(time));
         if let Some(limits) = self.next_limits.take_if(|_| self.flights.is_empty()) {
             self.limits = limits;
-            let mut old = std::mem::take(&mut self.streams);
+            let mut old = std::mem::take(&mut self.queues);
             while let Some((number, record)) = old.pop_oldest() {
                 self.enqueue(number, record, time);
             }
             self.make_room(out);
         }
-        while let Some((_, stream)) = self.next_batch(time.now).filter(|(due, _)| *due <= time.now) {
-            if !self.isolate_failing_keys(stream, time, out) {
-                out.batches.push(self.start_batch(stream, time));
+        while let Some((_, queue)) = self.next_batch(time.now).filter(|(due, _)| *due <= time.now) {
+            if !self.isolate_failing_keys(queue, time, out) {
+                out.batches.push(self.start_batch(queue, time));
             }
         }
         out.batches.extend(self.start_test_send(time.now));
@@ -230,8 +230,8 @@ impl Pipeline {
         }
         let (number, record) = self.turns.take_test_copy(now)?;
         let lane = if self.limits.order == KeyOrdering::ByLane { self.limits.lane_of(&record) } else { 0 };
-        let (stream, oldest) = (self.limits.stream_of(&record), record.created);
-        self.flights.insert(lane, InflightBatch { stream, numbers: Vec::new(), sent: now, oldest, is_retry: false });
+        let (queue, oldest) = (self.limits.queue_of(&record), record.created);
+        self.flights.insert(lane, InflightBatch { queue, numbers: Vec::new(), sent: now, oldest, is_retry: false });
         self.trial = Some(number);
         Some(Batch { lane, slot: lane, records: vec![record] })
     }
@@ -248,20 +248,20 @@ impl Pipeline {
         self.options.batch_size.min(self.limits.batch_max).max(1)
     }
 
-    /// The time and the first stream of the next batch, if a slot is free.
-    fn next_batch(&self, now: Now) -> Option<(Now, StreamId)> {
+    /// The time and the first queue of the next batch, if a slot is free.
+    fn next_batch(&self, now: Now) -> Option<(Now, SendQueueId)> {
         if self.next_limits.is_some() || self.trial.is_some() {
             return None;
         }
-        let (lanes, streams) = (self.limits.lanes, &self.streams);
+        let (lanes, queues) = (self.limits.lanes, &self.queues);
         let parked_flights = self.flights.range(lanes..).count();
         let has_lane = self.flights.len() - parked_flights < lanes;
         let [mut fresh, mut retry] =
-            [&streams.fresh, &streams.retrying].map(|all| all.first().copied().filter(|_| has_lane));
-        let parked = streams.parked.first().copied().filter(|_| parked_flights < lanes.div_ceil(2));
+            [&queues.fresh, &queues.retrying].map(|all| all.first().copied().filter(|_| has_lane));
+        let parked = queues.parked.first().copied().filter(|_| parked_flights < lanes.div_ceil(2));
         if self.limits.order == KeyOrdering::ByKey {
-            if streams.fresh.len() >= self.batch_size() {
-                fresh = fresh.map(|(due, stream)| (due.min(now), stream));
+            if queues.fresh.len() >= self.batch_size() {
+                fresh = fresh.map(|(due, queue)| (due.min(now), queue));
             }
             // Retries may use only half of the lanes, so that records which make the receiver hang cannot block all other
             // records.
@@ -275,50 +275,50 @@ impl Pipeline {
         timed.min().map(|(at, _, id)| (at, id))
     }
 
-    /// Moves the records of failing and suspect keys out of a lane's next batch into their own streams. True if any were
+    /// Moves the records of failing and suspect keys out of a lane's next batch into their own queues. True if any were
     /// moved.
-    fn isolate_failing_keys(&mut self, lane: StreamId, time: Time, out: &mut Effects) -> bool {
-        let is_lane = self.limits.order == KeyOrdering::ByLane && matches!(lane, StreamId::Main(_));
-        if !is_lane || (self.blame.is_empty() && !self.streams.has_isolated_keys()) {
+    fn isolate_failing_keys(&mut self, lane: SendQueueId, time: Time, out: &mut Effects) -> bool {
+        let is_lane = self.limits.order == KeyOrdering::ByLane && matches!(lane, SendQueueId::Main(_));
+        if !is_lane || (self.blame.is_empty() && !self.queues.has_isolated_keys()) {
             return false;
         }
-        let records = self.streams.take_isolated_records(lane, self.batch_size(), |key| self.blame.is_suspect_key(key));
+        let records = self.queues.take_isolated_records(lane, self.batch_size(), |key| self.blame.is_suspect_key(key));
         let has_moved = !records.is_empty();
         for (number, record) in records {
-            self.enqueue_in(StreamId::Parked(record.key), number, record, time);
+            self.enqueue_in(SendQueueId::Parked(record.key), number, record, time);
         }
         self.make_room(out);
         has_moved
     }
 
-    fn start_batch(&mut self, first: StreamId, time: Time) -> Batch {
+    fn start_batch(&mut self, first: SendQueueId, time: Time) -> Batch {
         let (size, order) = (self.batch_size(), self.limits.order);
         let (mut numbers, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);
-        // Moves the first record of a stream into the batch, if it fits.
-        let mut take = |stream: &mut Stream| {
-            bytes += stream.first()?.data.len();
-            let fits = records.len() < stream.batch_max.unwrap_or(size).min(size) && bytes <= BATCH_BYTES_MAX;
-            let (number, record) = (fits || records.is_empty()).then(|| stream.pop())??;
-            stream.phase = Phase::InFlight;
+        // Moves the first record of a queue into the batch, if it fits.
+        let mut take = |queue: &mut SendQueue| {
+            bytes += queue.first()?.data.len();
+            let fits = records.len() < queue.batch_max.unwrap_or(size).min(size) && bytes <= BATCH_BYTES_MAX;
+            let (number, record) = (fits || records.is_empty()).then(|| queue.pop())??;
+            queue.phase = Phase::InFlight;
             numbers.push(number);
             records.push(record);
             Some(())
         };
-        let is_retry = self.streams.edit(first, |stream| {
-            let is_retry = matches!(stream.phase, Phase::Retrying(_));
-            while take(stream).is_some() && order == KeyOrdering::ByLane {}
+        let is_retry = self.queues.edit(first, |queue| {
+            let is_retry = matches!(queue.phase, Phase::Retrying(_));
+            while take(queue).is_some() && order == KeyOrdering::ByLane {}
             is_retry
         });
         if order == KeyOrdering::ByKey && !is_retry && !self.health.breaker.is_down() {
-            while self.streams.fresh.first().copied().and_then(|(_, id)| self.streams.edit(id, &mut take)).is_some() {}
+            while self.queues.fresh.first().copied().and_then(|(_, id)| self.queues.edit(id, &mut take)).is_some() {}
         }
         self.launch_batch(first, numbers, records, is_retry, time)
     }
 
-    /// Assigns a free slot to the records and returns their batch. `first` is the stream of the first record.
+    /// Assigns a free slot to the records and returns their batch. `first` is the queue of the first record.
     fn launch_batch(
         &mut self,
-        first: StreamId,
+        first: SendQueueId,
         numbers: Vec<u64>,
         records: Vec<Record>,
         is_retry: bool,
@@ -328,14 +328,14 @@ impl Pipeline {
             (from..).zip(self.flights.range(from..)).take_while(|(free, (busy, _))| free == *busy).count() + from
         };
         let (lane, slot) = match (self.limits.order, first) {
-            (KeyOrdering::ByLane, StreamId::Main(lane)) => (lane as usize, lane as usize),
-            (KeyOrdering::ByLane, StreamId::Parked(_)) => {
+            (KeyOrdering::ByLane, SendQueueId::Main(lane)) => (lane as usize, lane as usize),
+            (KeyOrdering::ByLane, SendQueueId::Parked(_)) => {
                 (self.limits.lane_of(&records[0]), free_slot(self.limits.lanes))
             }
             (KeyOrdering::ByKey, _) => (free_slot(0), free_slot(0)),
         };
         let oldest = records.iter().map(|record| record.created).min().unwrap_or(time.epoch);
-        self.flights.insert(slot, InflightBatch { stream: first, numbers, sent: time.now, oldest, is_retry });
+        self.flights.insert(slot, InflightBatch { queue: first, numbers, sent: time.now, oldest, is_retry });
         self.health.breaker.record_batch_sent(self.limits.lanes, is_retry || slot >= self.limits.lanes, time.now);
         Batch { lane, slot, records }
     }
@@ -406,12 +406,12 @@ impl Pipeline {
     }
 
     fn oldest_waiting(&self) -> Option<&(u64, Record)> {
-        self.streams.oldest().into_iter().chain(self.turns.oldest()).min_by_key(|(number, _)| *number)
+        self.queues.oldest().into_iter().chain(self.turns.oldest()).min_by_key(|(number, _)| *number)
     }
 
     fn pop_oldest(&mut self) -> Option<(u64, Record)> {
-        let is_held = |(held, _): &(u64, Record)| self.streams.oldest().is_none_or(|(number, _)| held < number);
-        if self.turns.oldest().is_some_and(is_held) { self.turns.pop_oldest() } else { self.streams.pop_oldest() }
+        let is_held = |(held, _): &(u64, Record)| self.queues.oldest().is_none_or(|(number, _)| held < number);
+        if self.turns.oldest().is_some_and(is_held) { self.turns.pop_oldest() } else { self.queues.pop_oldest() }
     }
 
     fn drop_record(&mut self, number: u64, record: Record, cause: &'static str, out: &mut Effects) {
@@ -455,7 +455,7 @@ impl Pipeline {
 
     /// Bytes of memory of the records that wait or are in flight.
     pub fn queued_bytes(&self) -> u64 {
-        self.weight + self.streams.bytes() + self.turns.bytes()
+        self.weight + self.queues.bytes() + self.turns.bytes()
     }
 
     /// All memory that counts towards the capacity.
@@ -467,12 +467,12 @@ impl Pipeline {
     /// failure of their key do not count, until all records take three times the window size.
     pub fn free_window_bytes(&self) -> u64 {
         let bytes = self.options.capacity.bytes();
-        bytes.saturating_add(self.streams.stuck_bytes).min(bytes.saturating_mul(3)).saturating_sub(self.bytes())
+        bytes.saturating_add(self.queues.stuck_bytes).min(bytes.saturating_mul(3)).saturating_sub(self.bytes())
     }
 
     /// Maximum number of bytes that a record takes in the buffer or read window.
     pub fn bytes_needed_for(record: &Record) -> u64 {
-        record.memory_bytes() + STREAM_BYTES
+        record.memory_bytes() + QUEUE_BYTES
     }
 
     /// The creation time of the oldest record that waits or is in flight.
@@ -501,12 +501,12 @@ impl Pipeline {
     }
 }
 
-fn has_full_batch(stream: &Stream, batch_size: usize) -> bool {
-    stream.count() >= stream.batch_max.unwrap_or(batch_size) || stream.data_bytes >= BATCH_BYTES_MAX
+fn has_full_batch(queue: &SendQueue, batch_size: usize) -> bool {
+    queue.count() >= queue.batch_max.unwrap_or(batch_size) || queue.data_bytes >= BATCH_BYTES_MAX
 }
 
-/// The time at which a stream's next batch is due. If the wall clock was set back, the batch is due immediately.
-fn next_batch_due(stream: &Stream, batch_size: usize, batch_ms: u64, time: Time) -> Now {
-    let first = stream.first().filter(|first| !has_full_batch(stream, batch_size) && first.created <= time.epoch);
+/// The time at which a queue's next batch is due. If the wall clock was set back, the batch is due immediately.
+fn next_batch_due(queue: &SendQueue, batch_size: usize, batch_ms: u64, time: Time) -> Now {
+    let first = queue.first().filter(|first| !has_full_batch(queue, batch_size) && first.created <= time.epoch);
     first.map_or(time.now, |first| time.time_at_age(first, batch_ms))
 }

@@ -1,7 +1,7 @@
 //! The settings of a pipeline, and the limits of its sink.
 
 use crate::record::Record;
-use crate::streams::StreamId;
+use crate::send_queues::SendQueueId;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
@@ -54,8 +54,8 @@ pub enum KeyOrdering {
 }
 
 impl SinkLimits {
-    pub(crate) fn stream_of(self, record: &Record) -> StreamId {
-        StreamId::Main(match self.order {
+    pub(crate) fn queue_of(self, record: &Record) -> SendQueueId {
+        SendQueueId::Main(match self.order {
             KeyOrdering::ByLane => self.lane_of(record) as u64,
             KeyOrdering::ByKey => record.key,
         })

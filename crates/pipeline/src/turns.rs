@@ -241,7 +241,7 @@ impl CrossBufferOrder {
         }
     }
 
-    /// Releases a key's records up to `stamp`. Streams send in sequence number order, but records from two nodes may be
+    /// Releases a key's records up to `stamp`. Queues send in sequence number order, but records from two nodes may be
     /// numbered out of timestamp order. A record with a lower number and a later timestamp stays held back until the earlier
     /// record is finished.
     fn release_key(&mut self, key: u64, stamp: u64, released: &mut Vec<(u64, Record)>) {

@@ -69,7 +69,7 @@ impl Clock {
 
     /// Makes future timestamps greater than `stamp` from another node, unless that node's clock is over a minute ahead.
     pub fn observe(&self, stamp: Stamp, epoch: Epoch) {
-        if stamp.unix_millis() <= epoch.0 + cluster::replica::SKEW_MAX {
+        if stamp.unix_millis() <= epoch.0 + cluster::maps::SKEW_MAX {
             self.last.fetch_max(stamp.time, Ordering::Relaxed);
         }
     }

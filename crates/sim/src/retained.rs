@@ -1,7 +1,7 @@
 //! The retained messages of a simulated node.
 
 use broker::retained::Retained;
-use cluster::replica::{BucketDigests, HybridClock, Origin};
+use cluster::maps::{BucketDigests, HybridClock, Origin};
 use cluster::{Now, Records, Stamp, VisitRecords};
 
 /// Key, stamp and value of a record on disk.

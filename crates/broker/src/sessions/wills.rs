@@ -175,7 +175,7 @@ impl Shard {
             // Compare the client ids: another id may belong to the same device, still connected across a network split.
             let is_own = is_retained_by_same_client(&message, fx);
             // A stamp from the future is of an earlier process too, as the clock was late at this start.
-            let is_from_future = known.unix_millis() > fx.epoch().0 + cluster::replica::SKEW_MAX / 2;
+            let is_from_future = known.unix_millis() > fx.epoch().0 + cluster::maps::SKEW_MAX / 2;
             (known.node == started.node && (known < started || is_from_future))
                 || (is_own && (is_gone || will.end.may_have_been_open_at(known)))
                 || (is_own && self.sessions.registry.precedes_start_of_writer(known))

@@ -1,7 +1,7 @@
 //! Streams of tables and maps to the peers, and the digests that find the differences.
 
 use super::*;
-use crate::replica::{CHUNK_BYTES, Holders, MapTransfer, merge, purge, read_entries};
+use crate::maps::{CHUNK_BYTES, Holders, MapTransfer, merge, purge, read_entries};
 use crate::table::{CopyUpdate, PeerCursor};
 use crate::wire::{Reader, as_u64, put, put_bytes, put_u64};
 

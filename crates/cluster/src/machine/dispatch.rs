@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::bus::lane::{FrameSink, ResumeInfo};
-use crate::replica::MapTransfer;
+use crate::maps::MapTransfer;
 use crate::wire::Reader;
 
 /// Maximum number of map transfers queued for one peer.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 use crate::effects::{IncomingRequest, Records, RequestId, VisitEntries, VisitRecords, WipeReason};
-use crate::replica::BucketDigests;
+use crate::maps::BucketDigests;
 
 pub(crate) const ROUTES: TableId = TableId(1);
 pub(crate) const RETAINED: MapId = MapId(1);

@@ -7,8 +7,8 @@ use crate::bus::handshake::{self, Trust};
 use crate::bus::lane::{Lane, LaneLimits};
 use crate::effects::{DownReason, LinkId, MapId};
 use crate::id::{ClusterId, Incarnation, NodeId, Secret};
+use crate::maps::MapTransfer;
 use crate::name::NodeName;
-use crate::replica::MapTransfer;
 use crate::table::{PeerCursor, TableCopy};
 
 /// Times of silence after which a peer counts as down, in milliseconds.

@@ -7,10 +7,10 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::id::{ClusterId, Incarnation, NodeId, Secret};
+use crate::maps::Stamp;
 use crate::member::{Member, Members, State};
 use crate::name::NodeName;
 use crate::now::Now;
-use crate::replica::Stamp;
 use crate::wire::{Reader, as_u64, put, put_u64, put_with};
 
 /// Maximum number of former clusters whose leave notices are kept.

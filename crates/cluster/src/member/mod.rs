@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 
 use crate::digest::{Digest, hash};
 use crate::id::NodeId;
+use crate::maps::Stamp;
 use crate::name::NodeName;
-use crate::replica::Stamp;
 use crate::wire::{Reader, as_u64, put, put_u64, put_with};
 
 /// Maximum number of records of members that `autoclean` has removed. The member that is absent for longest is dropped

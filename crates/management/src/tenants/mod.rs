@@ -10,7 +10,7 @@ pub mod sweep;
 use std::collections::BTreeSet;
 
 use auth::Tenant;
-use cluster::replica::SKEW_MAX;
+use cluster::maps::SKEW_MAX;
 use node::status::ClusterStatus;
 pub use node::tenants::TOMBSTONES;
 use node::{Node, RecordKind};

@@ -116,7 +116,7 @@ impl Control {
     /// Removes expired bans from the whole cluster. A ban is kept until it has expired even on a clock that is a minute
     /// slow.
     fn expire_bans(&mut self) {
-        let by_all_clocks = self.agreed_cluster_time().0.saturating_sub(cluster::replica::SKEW_MAX) / 1_000;
+        let by_all_clocks = self.agreed_cluster_time().0.saturating_sub(cluster::maps::SKEW_MAX) / 1_000;
         let expired = self.data().access.lists().read().expired_bans(by_all_clocks);
         for key in expired {
             self.write_access_low_priority(&key, None);

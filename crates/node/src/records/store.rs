@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use auth::{Kind, ListChange, Lists};
 use broker::retained::Tombstones;
-use cluster::replica::{BucketDigests, Origin, Stamp};
+use cluster::maps::{BucketDigests, Origin, Stamp};
 use cluster::{Records, VisitRecords};
 use parking_lot::RwLock;
 use platform::Clock;

@@ -4,7 +4,7 @@ use mqtt::Now;
 
 const BACK_OFF_MS_MIN: u64 = 100;
 const BACK_OFF_MS_MAX: u64 = 5_000;
-/// An outage is assumed when this many streams (keys or lanes) in a row start to fail. Repeated failures of one stream do
+/// An outage is assumed when this many queues (keys or lanes) in a row start to fail. Repeated failures of one queue do
 /// not count, because a bad record causes them too.
 const OUTAGE_AFTER: u32 = 3;
 
@@ -72,7 +72,7 @@ impl CircuitBreaker {
         self.outage = self.outage.take().map(|_| Outage::default());
     }
 
-    /// Records that a stream (a key or a lane) has started to fail.
+    /// Records that a queue (a key or a lane) has started to fail.
     pub fn record_new_failure(&mut self) {
         self.new_failures = self.new_failures.saturating_add(1);
         if self.new_failures >= OUTAGE_AFTER {

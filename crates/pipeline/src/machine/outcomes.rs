@@ -6,7 +6,7 @@ use super::{Batch, Effects, InflightBatch, Pipeline, next_batch_due, note_fate};
 use crate::blame::{BadRecordVerdict, FailedAttempt, NextRetry, PATIENCE_MS, SLOW_MS};
 use crate::options::KeyOrdering;
 use crate::record::{Fate, Outcome, Record, Time};
-use crate::streams::{Phase, Stream, StreamId};
+use crate::send_queues::{Phase, SendQueue, SendQueueId};
 
 /// A batch that has failed slowly is split into this many parts, because repeated halving would take too long.
 const SLOW_PARTS: usize = 128;
@@ -19,11 +19,11 @@ pub(super) struct Attempt {
     size: usize,
     pub sent: Now,
     pub time: Time,
-    /// Number of streams that wait for a retry.
+    /// Number of queues that wait for a retry.
     retrying: usize,
 }
 
-/// The consequence of an outcome for the stream of its record.
+/// The consequence of an outcome for the queue of its record.
 #[derive(Clone, Copy)]
 enum NextStep {
     /// The receiver has taken or rejected the record.
@@ -45,7 +45,7 @@ impl Pipeline {
         self.apply_batch_outcomes(batch, outcomes, time, out);
         // The receiver may work only for a moment, and a good record must not miss that.
         if was_stalled && self.health.stall.is_none() {
-            self.streams.make_all_due_now(time.now);
+            self.queues.make_all_due_now(time.now);
         }
     }
 
@@ -53,7 +53,7 @@ impl Pipeline {
         if batch.is_probe() {
             return self.health.end_probe(outcomes.first(), time.now);
         }
-        let Some(InflightBatch { numbers, sent, mut stream, .. }) = self.flights.remove(&batch.slot) else {
+        let Some(InflightBatch { numbers, sent, mut queue, .. }) = self.flights.remove(&batch.slot) else {
             return;
         };
         if let Some(number) = self.trial.take() {
@@ -62,7 +62,7 @@ impl Pipeline {
             }
             return;
         }
-        let retrying = self.streams.retrying.len() + self.streams.parked.len();
+        let retrying = self.queues.retrying.len() + self.queues.parked.len();
         let attempt = Attempt { size: batch.records.len(), sent, time, retrying };
         outcomes.resize(attempt.size, Outcome::Skipped);
         if outcomes.iter().all(|outcome| *outcome == Outcome::Skipped) {
@@ -70,50 +70,51 @@ impl Pipeline {
             // busy loop.
             outcomes[0] = Outcome::Retry("the sink has made no attempt".into());
         }
-        if let Some(scan) = self.scan.take_if(|scan| scan.is_in_flight && scan.stream == stream) {
+        if let Some(scan) = self.scan.take_if(|scan| scan.is_in_flight && scan.queue == queue) {
             let tried = (numbers.first().copied(), batch.records.remove(0));
             self.end_scan_attempt(scan, tried, outcomes.remove(0), attempt, out);
             return self.make_room(out);
         }
         if numbers.is_empty() {
             // The scan of this sample has ended meanwhile.
-            return self.streams.edit(stream, |stream| stream.phase = Phase::Retrying(time.now));
+            return self.queues.edit(queue, |queue| queue.phase = Phase::Retrying(time.now));
         }
-        // Take the streams out of `self`, so that a stream and the pipeline can be borrowed mutably at the same time.
-        let mut streams = std::mem::take(&mut self.streams);
+        // Take the queues out of `self`, so that a queue and the pipeline can be borrowed mutably at the same time.
+        let mut queues = std::mem::take(&mut self.queues);
         let by_lane = self.limits.order == KeyOrdering::ByLane;
-        if let (true, StreamId::Main(_), [Outcome::Failed(_) | Outcome::Blocked(_)]) = (by_lane, stream, &outcomes[..])
+        if let (true, SendQueueId::Main(_), [Outcome::Failed(_) | Outcome::Blocked(_)]) =
+            (by_lane, queue, &outcomes[..])
         {
-            // Only the failed record moves to its key's own stream now. Later records of that key follow when they reach the
+            // Only the failed record moves to its key's own queue now. Later records of that key follow when they reach the
             // front of the lane.
-            streams.edit(stream, |lane| self.schedule_next_batch(lane, NextStep::Answered, attempt));
-            stream = StreamId::Parked(batch.records[0].key);
+            queues.edit(queue, |lane| self.schedule_next_batch(lane, NextStep::Answered, attempt));
+            queue = SendQueueId::Parked(batch.records[0].key);
         }
         let mut results = numbers.into_iter().zip(batch.records).zip(outcomes).peekable();
         while let Some(((_, Record { key, .. }), _)) = results.peek() {
             let (key, count) = (*key, if by_lane { attempt.size } else { 1 });
-            streams.edit(if by_lane { stream } else { StreamId::Main(key) }, |stream| {
-                self.apply_stream_outcomes(stream, results.by_ref().take(count), attempt, out);
-                if !by_lane && matches!(stream.phase, Phase::Fresh(_)) && self.blame.is_suspect_key(key) {
-                    stream.phase = Phase::Retrying(time.now);
+            queues.edit(if by_lane { queue } else { SendQueueId::Main(key) }, |queue| {
+                self.apply_queue_outcomes(queue, results.by_ref().take(count), attempt, out);
+                if !by_lane && matches!(queue.phase, Phase::Fresh(_)) && self.blame.is_suspect_key(key) {
+                    queue.phase = Phase::Retrying(time.now);
                 }
             });
         }
-        self.streams = streams;
+        self.queues = queues;
         self.make_room(out);
     }
 
-    /// Applies the outcomes for the records of one stream, and schedules its next batch.
-    fn apply_stream_outcomes(
+    /// Applies the outcomes for the records of one queue, and schedules its next batch.
+    fn apply_queue_outcomes(
         &mut self,
-        stream: &mut Stream,
+        queue: &mut SendQueue,
         results: impl Iterator<Item = ((u64, Record), Outcome)>,
         attempt: Attempt,
         out: &mut Effects,
     ) {
         let (mut next, mut suspects, mut last_suspect) = (NextStep::Skipped, 0_usize, 0);
         for ((number, record), outcome) in results {
-            let step = self.apply_outcome(stream, (number, record), outcome, attempt, out);
+            let step = self.apply_outcome(queue, (number, record), outcome, attempt, out);
             if matches!(step, NextStep::Search) {
                 (suspects, last_suspect) = (suspects + 1, number);
             }
@@ -122,44 +123,44 @@ impl Pipeline {
                 _ => step,
             };
         }
-        self.schedule_next_batch(stream, next, attempt);
+        self.schedule_next_batch(queue, next, attempt);
         if suspects > 0 && self.limits.order == KeyOrdering::ByLane {
             let is_slow = attempt.time.now.since(attempt.sent) >= SLOW_MS;
-            stream.batch_max = Some(suspects.div_ceil(if is_slow { SLOW_PARTS } else { 2 }));
-            stream.search_until = stream.search_until.max(if is_slow { last_suspect } else { 0 });
+            queue.batch_max = Some(suspects.div_ceil(if is_slow { SLOW_PARTS } else { 2 }));
+            queue.search_until = queue.search_until.max(if is_slow { last_suspect } else { 0 });
         }
     }
 
-    fn schedule_next_batch(&mut self, stream: &mut Stream, step: NextStep, Attempt { sent, time, .. }: Attempt) {
+    fn schedule_next_batch(&mut self, queue: &mut SendQueue, step: NextStep, Attempt { sent, time, .. }: Attempt) {
         let by_key = self.limits.order == KeyOrdering::ByKey;
-        if stream.first_number().is_none_or(|first| first > stream.search_until) {
-            stream.batch_max = stream.batch_max.map(|max| 2 * max).filter(|max| *max < self.batch_size());
+        if queue.first_number().is_none_or(|first| first > queue.search_until) {
+            queue.batch_max = queue.batch_max.map(|max| 2 * max).filter(|max| *max < self.batch_size());
         }
         match step {
-            NextStep::Answered => (stream.failures, stream.is_stuck) = (0, false),
-            NextStep::GivenUp | NextStep::RepeatAt(_) => (stream.failures, stream.is_stuck) = (0, by_key),
+            NextStep::Answered => (queue.failures, queue.is_stuck) = (0, false),
+            NextStep::GivenUp | NextStep::RepeatAt(_) => (queue.failures, queue.is_stuck) = (0, by_key),
             NextStep::BackOff(_) => {
-                let is_own_fault = stream.suspicion.is_some() && self.health.has_recent_passed_probe(time.now);
-                if stream.failures == 0 && !is_own_fault {
+                let is_own_fault = queue.suspicion.is_some() && self.health.has_recent_passed_probe(time.now);
+                if queue.failures == 0 && !is_own_fault {
                     self.health.breaker.record_new_failure();
                 }
-                (stream.failures, stream.is_stuck) = (stream.failures.saturating_add(1), by_key);
+                (queue.failures, queue.is_stuck) = (queue.failures.saturating_add(1), by_key);
             }
             NextStep::Search | NextStep::Skipped => {}
         }
-        if !by_key && (stream.suspicion.is_some() || matches!(step, NextStep::GivenUp)) {
-            stream.batch_max = Some(1);
+        if !by_key && (queue.suspicion.is_some() || matches!(step, NextStep::GivenUp)) {
+            queue.batch_max = Some(1);
         }
-        stream.phase = match step {
+        queue.phase = match step {
             // The back-off counts from the start of the attempt, so it includes any wait for a timeout.
             NextStep::BackOff(latest) => {
-                let at = sent.plus(self.health.breaker.back_off_ms(stream.failures));
+                let at = sent.plus(self.health.breaker.back_off_ms(queue.failures));
                 Phase::Retrying(latest.map_or(at, |latest| at.min(latest)).max(time.now))
             }
             NextStep::RepeatAt(at) => Phase::Retrying(at),
             NextStep::Search => Phase::Retrying(time.now),
             NextStep::Answered | NextStep::GivenUp | NextStep::Skipped => {
-                Phase::Fresh(next_batch_due(stream, self.batch_size(), self.options.batch_ms, time))
+                Phase::Fresh(next_batch_due(queue, self.batch_size(), self.options.batch_ms, time))
             }
         };
     }
@@ -182,10 +183,10 @@ impl Pipeline {
         note_fate(&mut self.fates, record, Fate::Delivered, "");
     }
 
-    /// Finishes a record, or returns it to its stream.
+    /// Finishes a record, or returns it to its queue.
     fn apply_outcome(
         &mut self,
-        stream: &mut Stream,
+        queue: &mut SendQueue,
         (number, record): (u64, Record),
         outcome: Outcome,
         Attempt { size, sent, time, retrying }: Attempt,
@@ -195,17 +196,17 @@ impl Pipeline {
         let is_alone = size == 1 || self.limits.order == KeyOrdering::ByKey;
         let (step, cause) = match outcome {
             Outcome::Delivered => {
-                let was_suspect = stream.suspicion.take().is_some_and(|it| it.number == number);
+                let was_suspect = queue.suspicion.take().is_some_and(|it| it.number == number);
                 self.deliver(number, &record, was_suspect, (sent, time), out);
                 return NextStep::Answered;
             }
             Outcome::BatchRejected(_) if size > 1 => {
                 self.health.record_answer();
-                stream.insert(number, record);
+                queue.insert(number, record);
                 return NextStep::Search;
             }
             Outcome::Skipped => {
-                stream.insert(number, record);
+                queue.insert(number, record);
                 return NextStep::Skipped;
             }
             Outcome::BatchRejected(cause) => {
@@ -214,7 +215,7 @@ impl Pipeline {
             }
             Outcome::Rejected(cause) => (NextStep::Answered, cause),
             Outcome::Retry(cause) => {
-                stream.suspicion = None;
+                queue.suspicion = None;
                 (NextStep::BackOff(None), cause)
             }
             Outcome::Failed(cause) | Outcome::Blocked(cause) if !is_alone => (NextStep::Search, cause),
@@ -226,14 +227,14 @@ impl Pipeline {
                     key: record.key,
                     is_blocked,
                     failing_keys: retrying + 1,
-                    waiting: stream.count(),
-                    last_waiting: stream.last_number(),
+                    waiting: queue.count(),
+                    last_waiting: queue.last_number(),
                     has_sample: self.has_sample(),
                     sent,
                     now: time.now,
                     patience_ms,
                 };
-                match self.blame.judge_failure(&mut stream.suspicion, &failure, &mut self.health) {
+                match self.blame.judge_failure(&mut queue.suspicion, &failure, &mut self.health) {
                     BadRecordVerdict::Bad => (NextStep::GivenUp, cause),
                     BadRecordVerdict::Open(retry, scan) => {
                         if let Some(kind) = scan {
@@ -248,7 +249,7 @@ impl Pipeline {
             }
         };
         if matches!(step, NextStep::Answered | NextStep::GivenUp) {
-            stream.suspicion = None;
+            queue.suspicion = None;
             self.finish_record(number, &record, out);
             self.reject(number, record, cause, time, out);
             if matches!(step, NextStep::Answered) || self.count == 0 {
@@ -259,7 +260,7 @@ impl Pipeline {
             self.stats.retried += 1;
             note_fate(&mut self.fates, &record, Fate::Retried, &cause);
             self.stats.record_error(cause, time.epoch);
-            stream.insert(number, record);
+            queue.insert(number, record);
         }
         step
     }

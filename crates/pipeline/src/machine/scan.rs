@@ -11,14 +11,14 @@ use super::{Batch, Effects, Pipeline};
 use crate::blame::{MANY_KEYS, ScanKind};
 use crate::options::KeyOrdering;
 use crate::record::{Outcome, Record, Time};
+use crate::send_queues::{Phase, SendQueueId};
 use crate::stall::ScanLimit;
-use crate::streams::{Phase, StreamId};
 
 /// Maximum age of a scan's last failure. An older failure says nothing about the current state of the receiver.
 const FRESH_MS: u64 = 1_000;
 
 pub(super) struct LookaheadScan {
-    pub stream: StreamId,
+    pub queue: SendQueueId,
     pub is_in_flight: bool,
     kind: ScanKind,
     limit: ScanLimit,
@@ -27,7 +27,7 @@ pub(super) struct LookaheadScan {
     /// Number of the records tried, and the sequence number of the last one.
     count: usize,
     last: u64,
-    /// The phase of the stream before the scan.
+    /// The phase of the queue before the scan.
     phase: Option<Phase>,
 }
 
@@ -57,11 +57,11 @@ impl Pipeline {
     }
 
     fn is_failing_key(&self, key: u64) -> bool {
-        self.streams.contains(self.own_stream_of(key))
+        self.queues.contains(self.own_queue_of(key))
     }
 
-    fn own_stream_of(&self, key: u64) -> StreamId {
-        if self.limits.order == KeyOrdering::ByKey { StreamId::Main(key) } else { StreamId::Parked(key) }
+    fn own_queue_of(&self, key: u64) -> SendQueueId {
+        if self.limits.order == KeyOrdering::ByKey { SendQueueId::Main(key) } else { SendQueueId::Parked(key) }
     }
 
     /// Starts trying the records behind the first record of a key, which has just failed on its own.
@@ -72,7 +72,7 @@ impl Pipeline {
             ScanKind::After(last) => (Some(stall.long_scan(now)), last),
         };
         self.scan = limit.map(|limit| LookaheadScan {
-            stream: self.own_stream_of(key),
+            queue: self.own_queue_of(key),
             is_in_flight: false,
             kind,
             limit,
@@ -90,18 +90,18 @@ impl Pipeline {
         let goes_on = self.next_limits.is_none() && time.now.since(scan.failed_at) <= FRESH_MS;
         let has_time = scan.count < scan.limit.records && time.now.since(scan.began) <= scan.limit.ms;
         let sample = &self.sample;
-        let next = self.streams.edit(scan.stream, |stream| {
-            let later = (goes_on && has_time).then(|| stream.take_after(scan.last)).flatten();
+        let next = self.queues.edit(scan.queue, |queue| {
+            let later = (goes_on && has_time).then(|| queue.take_after(scan.last)).flatten();
             let next = later.map(|(number, record)| (vec![number], record));
             let next = next.or_else(|| Some((Vec::new(), sample.as_ref().filter(|_| goes_on)?.record.clone())))?;
-            scan.phase.get_or_insert(std::mem::replace(&mut stream.phase, Phase::InFlight));
+            scan.phase.get_or_insert(std::mem::replace(&mut queue.phase, Phase::InFlight));
             Some(next)
         });
         let Some((numbers, record)) = next else {
             self.record_inconclusive_scan(&scan);
             return None;
         };
-        let batch = self.launch_batch(scan.stream, numbers, vec![record], true, time);
+        let batch = self.launch_batch(scan.queue, numbers, vec![record], true, time);
         (scan.is_in_flight, scan.count) = (true, scan.count + 1);
         self.scan = Some(scan);
         Some(batch)
@@ -149,9 +149,9 @@ impl Pipeline {
             (Some(number), Outcome::Retry(_) | Outcome::Skipped) => kept = Some((number, record)),
         }
         self.stats.retried += u64::from(kept.is_some());
-        self.streams.edit(scan.stream, |stream| {
-            kept.into_iter().for_each(|(number, record)| stream.insert(number, record));
-            stream.phase = match scan.phase {
+        self.queues.edit(scan.queue, |queue| {
+            kept.into_iter().for_each(|(number, record)| queue.insert(number, record));
+            queue.phase = match scan.phase {
                 Some(Phase::Retrying(at)) if !is_delivered => Phase::Retrying(at),
                 _ => Phase::Retrying(time.now),
             };

@@ -9,7 +9,7 @@ use std::{fs, io};
 
 use auth::passwords::LegacyHash;
 use broker::{ImportedSession, Stamp};
-use cluster::replica::Origin;
+use cluster::maps::Origin;
 use cluster::{NodeId, Records};
 use config::Settings;
 use emqx4::{Database, ImportedData};

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::hash::BuildHasher;
 
 use cluster::Stamp;
-use cluster::replica::SKEW_MAX;
+use cluster::maps::SKEW_MAX;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use model::timing::shard::UNNOTICED_MS;

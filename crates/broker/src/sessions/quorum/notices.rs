@@ -84,7 +84,7 @@ impl Shard {
             }
             // A start replays old entries, and the tombstone of such a message may be gone.
             Notice::Retain(message, stamp) => {
-                if self.settings.retains && fx.epoch().0 < stamp.unix_millis() + cluster::replica::TOMBSTONE_KEEP {
+                if self.settings.retains && fx.epoch().0 < stamp.unix_millis() + cluster::maps::TOMBSTONE_KEEP {
                     fx.retained_by_peer(&message, stamp);
                 }
             }

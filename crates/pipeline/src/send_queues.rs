@@ -1,4 +1,4 @@
-//! The waiting records. A *stream* is an ordered queue of records: either of one key, or of one lane.
+//! The waiting records. A *send queue* is an ordered queue of records: either of one key, or of one lane.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -7,35 +7,35 @@ use mqtt::Now;
 use crate::blame::RecordEvidence;
 use crate::record::Record;
 
-/// Memory of a stream with its entries in the indexes, whose nodes may be half empty.
-pub(crate) const STREAM_BYTES: u64 = 2 * (size_of::<Stream>() as u64 + 72);
+/// Memory of a queue with its entries in the indexes, whose nodes may be half empty.
+pub(crate) const QUEUE_BYTES: u64 = 2 * (size_of::<SendQueue>() as u64 + 72);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum StreamId {
-    /// The stream of a lane or of a key, depending on the sink's [`crate::KeyOrdering`].
+pub(crate) enum SendQueueId {
+    /// The queue of a lane or of a key, depending on the sink's [`crate::KeyOrdering`].
     Main(u64),
-    /// The separate stream of a failing key, which was moved out of its lane so that other keys continue. It holds the key's
+    /// The separate queue of a failing key, which was moved out of its lane so that other keys continue. It holds the key's
     /// oldest records; later ones may still be in the lane.
     Parked(u64),
 }
 
 #[derive(Default)]
-pub(crate) struct Streams {
-    by_id: BTreeMap<StreamId, Stream>,
-    /// The streams by the number of their first waiting record.
-    by_age: BTreeMap<u64, StreamId>,
-    /// The streams that wait for a first attempt (`fresh`) or for a retry (`retrying`), ordered by due time.
-    pub fresh: BTreeSet<(Now, StreamId)>,
-    pub retrying: BTreeSet<(Now, StreamId)>,
-    /// The streams of keys that were moved out of their lanes, ordered by due time.
-    pub parked: BTreeSet<(Now, StreamId)>,
+pub(crate) struct SendQueues {
+    by_id: BTreeMap<SendQueueId, SendQueue>,
+    /// The queues by the number of their first waiting record.
+    by_age: BTreeMap<u64, SendQueueId>,
+    /// The queues that wait for a first attempt (`fresh`) or for a retry (`retrying`), ordered by due time.
+    pub fresh: BTreeSet<(Now, SendQueueId)>,
+    pub retrying: BTreeSet<(Now, SendQueueId)>,
+    /// The queues of keys that were moved out of their lanes, ordered by due time.
+    pub parked: BTreeSet<(Now, SendQueueId)>,
     parked_keys: BTreeSet<u64>,
     /// Memory of the records that wait behind a failure of their own key.
     pub stuck_bytes: u64,
 }
 
 #[derive(Default)]
-pub(crate) struct Stream {
+pub(crate) struct SendQueue {
     /// The waiting records with their sequence numbers.
     waiting: VecDeque<(u64, Record)>,
     /// Total data bytes of the waiting records.
@@ -44,7 +44,7 @@ pub(crate) struct Stream {
     pub phase: Phase,
     /// Failed attempts in a row.
     pub failures: u32,
-    /// True if this is the stream of a single key, and its last attempt has failed.
+    /// True if this is the queue of a single key, and its last attempt has failed.
     pub is_stuck: bool,
     pub suspicion: Option<Box<RecordEvidence>>,
     /// The size of the next batch during the search for a bad record.
@@ -62,26 +62,26 @@ pub(crate) enum Phase {
     InFlight,
 }
 
-impl Streams {
-    /// Changes a stream, and updates the indexes. A stream exists only while it has records.
-    pub fn edit<T>(&mut self, id: StreamId, change: impl FnOnce(&mut Stream) -> T) -> T {
-        let stream = self.by_id.entry(id).or_default();
-        let (old_first, old_phase) = (stream.first_number(), stream.phase);
-        let stuck_bytes = |stream: &Stream| {
-            if stream.is_stuck || matches!(id, StreamId::Parked(_)) { stream.weight } else { 0 }
+impl SendQueues {
+    /// Changes a queue, and updates the indexes. A queue exists only while it has records.
+    pub fn edit<T>(&mut self, id: SendQueueId, change: impl FnOnce(&mut SendQueue) -> T) -> T {
+        let queue = self.by_id.entry(id).or_default();
+        let (old_first, old_phase) = (queue.first_number(), queue.phase);
+        let stuck_bytes = |queue: &SendQueue| {
+            if queue.is_stuck || matches!(id, SendQueueId::Parked(_)) { queue.weight } else { 0 }
         };
-        self.stuck_bytes -= stuck_bytes(stream);
-        let result = change(stream);
-        self.stuck_bytes += stuck_bytes(stream);
-        let (first, mut phase) = (stream.first_number(), stream.phase);
+        self.stuck_bytes -= stuck_bytes(queue);
+        let result = change(queue);
+        self.stuck_bytes += stuck_bytes(queue);
+        let (first, mut phase) = (queue.first_number(), queue.phase);
         if first.is_none() && phase != Phase::InFlight {
             phase = Phase::Empty;
             self.by_id.remove(&id);
         }
         match (id, phase) {
-            (StreamId::Main(_), _) => {}
-            (StreamId::Parked(key), Phase::Empty) => _ = self.parked_keys.remove(&key),
-            (StreamId::Parked(key), _) => _ = self.parked_keys.insert(key),
+            (SendQueueId::Main(_), _) => {}
+            (SendQueueId::Parked(key), Phase::Empty) => _ = self.parked_keys.remove(&key),
+            (SendQueueId::Parked(key), _) => _ = self.parked_keys.insert(key),
         }
         if first != old_first {
             if let Some(number) = old_first {
@@ -100,9 +100,9 @@ impl Streams {
         result
     }
 
-    fn due_index_for(&mut self, id: StreamId, phase: Phase) -> Option<(&mut BTreeSet<(Now, StreamId)>, Now)> {
+    fn due_index_for(&mut self, id: SendQueueId, phase: Phase) -> Option<(&mut BTreeSet<(Now, SendQueueId)>, Now)> {
         match phase {
-            Phase::Fresh(due) | Phase::Retrying(due) if matches!(id, StreamId::Parked(_)) => {
+            Phase::Fresh(due) | Phase::Retrying(due) if matches!(id, SendQueueId::Parked(_)) => {
                 Some((&mut self.parked, due))
             }
             Phase::Fresh(due) => Some((&mut self.fresh, due)),
@@ -111,7 +111,7 @@ impl Streams {
         }
     }
 
-    pub fn contains(&self, id: StreamId) -> bool {
+    pub fn contains(&self, id: SendQueueId) -> bool {
         self.by_id.contains_key(&id)
     }
 
@@ -119,22 +119,22 @@ impl Streams {
         !self.parked_keys.is_empty()
     }
 
-    /// Removes from a lane's next batch the records of keys that have their own stream, or for which `must_park` is true.
+    /// Removes from a lane's next batch the records of keys that have their own queue, or for which `must_park` is true.
     pub fn take_isolated_records(
         &mut self,
-        lane: StreamId,
+        lane: SendQueueId,
         batch_size: usize,
         must_park: impl Fn(u64) -> bool,
     ) -> Vec<(u64, Record)> {
         let (keys, mut staying, mut leaving) = (std::mem::take(&mut self.parked_keys), Vec::new(), Vec::new());
-        self.edit(lane, |stream| {
-            while staying.len() < stream.batch_max.unwrap_or(batch_size)
-                && let Some((number, record)) = stream.pop()
+        self.edit(lane, |queue| {
+            while staying.len() < queue.batch_max.unwrap_or(batch_size)
+                && let Some((number, record)) = queue.pop()
             {
                 let leaves = keys.contains(&record.key) || must_park(record.key);
                 if leaves { &mut leaving } else { &mut staying }.push((number, record));
             }
-            staying.into_iter().rev().for_each(|(number, record)| stream.insert(number, record));
+            staying.into_iter().rev().for_each(|(number, record)| queue.insert(number, record));
         });
         self.parked_keys = keys;
         leaving
@@ -145,26 +145,26 @@ impl Streams {
     }
 
     pub fn pop_oldest(&mut self) -> Option<(u64, Record)> {
-        self.edit(*self.by_age.first_key_value()?.1, Stream::pop)
+        self.edit(*self.by_age.first_key_value()?.1, SendQueue::pop)
     }
 
-    /// Memory overhead of the streams, without their records.
+    /// Memory overhead of the queues, without their records.
     pub fn bytes(&self) -> u64 {
-        self.by_id.len() as u64 * STREAM_BYTES
+        self.by_id.len() as u64 * QUEUE_BYTES
     }
 
-    /// Makes all streams due now: ends all waits for a batch to fill, and all back-offs.
+    /// Makes all queues due now: ends all waits for a batch to fill, and all back-offs.
     pub fn make_all_due_now(&mut self, now: Now) {
         for (due, id) in self.fresh.clone() {
-            self.edit(id, |stream| stream.phase = Phase::Fresh(due.min(now)));
+            self.edit(id, |queue| queue.phase = Phase::Fresh(due.min(now)));
         }
         for (due, id) in Vec::from_iter(self.retrying.iter().chain(&self.parked).copied()) {
-            self.edit(id, |stream| (stream.phase, stream.failures) = (Phase::Retrying(due.min(now)), 1));
+            self.edit(id, |queue| (queue.phase, queue.failures) = (Phase::Retrying(due.min(now)), 1));
         }
     }
 }
 
-impl Stream {
+impl SendQueue {
     pub fn count(&self) -> usize {
         self.waiting.len()
     }
