@@ -18,6 +18,7 @@ use crate::buffer_query::{
 };
 use crate::declared::queries::DeclaredReads;
 use crate::instance::{ProposalOrigin, Replica};
+use crate::kind::Kind;
 use crate::notice::{Notice, ReplicaMode};
 use crate::queues::item::{BufferRecordId, QueueItem};
 use crate::queues::queue::Queue;
@@ -301,7 +302,7 @@ impl Replica {
                 id_hash: stable_hash(session.id.as_bytes()),
                 count: queue.len(),
                 bytes: queue.bytes(),
-                first: session.id.starts_with(DEAD_LETTERS).then(|| Some(queue.iter(0).next()?.record_id())).flatten(),
+                first: (session.kind == Kind::DeadLetters).then(|| Some(queue.iter(0).next()?.record_id())).flatten(),
                 has_inherited: Lease::from_session(session).has_inherited(session),
             }
         });

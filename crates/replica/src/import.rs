@@ -17,10 +17,10 @@ use model::routing::groups::group_tag;
 use model::will_time::ConnectionEnd;
 use mqtt::MessageRef;
 use streams::block::{BLOCK_BYTES, Block};
-use streams::declaration::{Kind, split_id};
 use streams::log::{Change, Form};
 
 use crate::declared::Declared;
+use crate::kind::Kind;
 use crate::queues::backlog::{Backlog, BlockPool};
 use crate::queues::item::{PRESUMED_WILL, QueueItem, WILL};
 use crate::queues::queue::{Queue, packet_id};
@@ -114,7 +114,7 @@ impl Sessions {
                 remainder.relays.insert(other, (session.queue().backlog.clone(), AppliedMarks::decode(&session.facts)));
                 continue;
             }
-            let usage = (was_used_since_fork(session, fork) && !session.is_buffer()).then(|| UseSinceFork {
+            let usage = (was_used_since_fork(session, fork) && session.kind == Kind::Client).then(|| UseSinceFork {
                 created_at: session.created_at,
                 only_on: (!session.has_been_attached_since(fork.index)).then_some(session.node),
             });
@@ -150,12 +150,11 @@ impl Sessions {
 
     /// The subgroup that imports a session. A buffer stays in its subgroup.
     fn subgroup_for_import(&self, session: &Session) -> SessionGroup {
-        let is_at_home =
-            split_id(&session.id).is_some_and(|(kind, _)| kind == Kind::Stream || !self.group.is_subgroup());
-        if session.is_buffer() && !is_at_home {
-            self.group.max(SessionGroup::FIRST)
-        } else {
-            SessionGroup::subgroup_for(session.id.as_bytes())
+        let home = || SessionGroup::subgroup_for(session.id.as_bytes());
+        match session.kind {
+            Kind::Client | Kind::Stream => home(),
+            Kind::Queue if !self.group.is_subgroup() => home(),
+            Kind::Queue | Kind::Buffer | Kind::DeadLetters | Kind::Relay => self.group.max(SessionGroup::FIRST),
         }
     }
 
@@ -163,8 +162,7 @@ impl Sessions {
     /// machine version.
     pub(crate) fn import_subscriptions(&self, fork: Fork) -> Vec<Vec<u8>> {
         let mut proposals = VecDeque::new();
-        let is_wanted =
-            |session: &Session| was_used_since_fork(session, fork) && formats::target_of(&session.id).is_none();
+        let is_wanted = |session: &Session| was_used_since_fork(session, fork) && session.kind != Kind::Relay;
         for (_, session) in self.table.iter().filter(|(_, session)| is_wanted(session)) {
             encode_session_import(next_proposal(&mut proposals), session, fork, self.at);
         }
@@ -198,7 +196,7 @@ impl DivergedState {
             let fork = if has_ended_there { Fork::default() } else { self.fork };
             // Drop the wills that were published only because the other node seemed lost. That node knows which of its
             // clients really died, and these wills would arrive after newer messages of live clients.
-            if self.fork.index > 0 && split_id(&source.client).is_none() {
+            if self.fork.index > 0 && !Kind::of(&source.client).is_declared() {
                 source.items.retain(|item| (item.group, item.affinity) != (0, PRESUMED_WILL));
             }
             source.items = missing_in_other_queue(source.items, other, fork);
@@ -274,7 +272,7 @@ fn encode_session_import(out: &mut Vec<u8>, session: &Session, fork: Fork, at: E
         return Extension::Declared(DeclaredRequest::Change(Change::Declare(declaration))).encode_into(out);
     }
     // A buffer stores its lease in `facts`. The lease is not imported, as it is valid only in its own Raft history.
-    let facts = Raw(if session.is_buffer() { &[] } else { &session.facts });
+    let facts = Raw(if session.kind == Kind::Client { &session.facts } else { &[] });
     let terms = SessionParameters { id: &session.id, rules: session.rules, facts };
     // Import the will only if its connection began after the fork. The other Raft history already has any older will.
     let mut will = session.will.as_deref().filter(|_| session.attached_in > fork.index).cloned();
@@ -371,7 +369,7 @@ impl Iterator for Import {
 
 impl ItemWithRecipient {
     fn is_sealed(&self) -> bool {
-        split_id(&self.name).is_some() && matches!(self.item.form(), Form::Block(_) | Form::Index)
+        Kind::of(&self.name).is_declared() && matches!(self.item.form(), Form::Block(_) | Form::Index)
     }
 
     /// The messages of a block get new positions at the end of the other history's stream.

@@ -8,7 +8,7 @@
 //! | `instance`, `remote` | this node in one group: with a replica, or as a guest of another node |
 //! | `request`, `run`, `notice` | the messages between shards and replica |
 //! | `sessions` | the replicated state machine: the effect of each request |
-//! | `session`, `table`, `filters`, `queues` | its state: sessions, their subscriptions, and the addresses of their messages |
+//! | `session`, `kind`, `table`, `filters`, `queues` | its state: sessions, their subscriptions, and the addresses of their messages |
 //! | `image`, `import` | checkpoints and snapshots; the merge of two Raft histories |
 //! | `relays` | messages that wait for another session group |
 //! | `shortage` | the admission of messages, and the queues on which a shortage falls |
@@ -30,6 +30,7 @@ pub mod id_filter;
 mod image;
 mod import;
 mod instance;
+mod kind;
 mod lazy_list;
 pub mod log_position;
 mod membership;

@@ -11,6 +11,7 @@ use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
 use crate::declared::Declared;
+use crate::kind::Kind;
 use crate::lazy_list::LazyList;
 use crate::notice::BacklogSummary;
 use crate::queues::item::QueueItem;
@@ -25,6 +26,9 @@ use crate::unreleased::AwaitingRel;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Session {
     pub id: Box<str>,
+    /// Set when the session is made or loaded.
+    #[serde(skip)]
+    pub kind: Kind,
     pub rules: SessionRules,
     pub facts: Box<[u8]>,
     /// The creation time in milliseconds since 1970.
@@ -98,6 +102,7 @@ impl Session {
     pub fn new(node: NodeKey, terms: SessionParameters<'_>, how: DetachReason, position: EntryInfo) -> Session {
         Session {
             id: terms.id.into(),
+            kind: Kind::of(terms.id),
             rules: terms.rules,
             facts: terms.facts.0.into(),
             created_at: position.unix,
@@ -110,11 +115,6 @@ impl Session {
             dropped: 0,
             queue: SessionQueue::default(),
         }
-    }
-
-    /// True if the session has no client: it is the buffer of a sink, a relay queue, a stream or a declared queue.
-    pub fn is_buffer(&self) -> bool {
-        self.id.starts_with('\0')
     }
 
     /// The markers of the subscriptions that operators have assigned.
@@ -131,10 +131,9 @@ impl Session {
         matches!(self.presence, SessionPresence::Attached { .. })
     }
 
-    /// True if the session belongs to an offline client: it is not attached, not still in a node's memory, and not a sink
-    /// buffer.
+    /// True if the session belongs to an offline client: it is not attached, and not still in a node's memory.
     pub fn is_offline_client(&self) -> bool {
-        !self.is_attached() && !self.is_still_in_node_memory() && !self.is_buffer()
+        !self.is_attached() && !self.is_still_in_node_memory() && self.kind == Kind::Client
     }
 
     /// True if a connection may have changed the session after the Raft log entry with this index.
@@ -156,7 +155,7 @@ impl Session {
     /// Frees the memory that the queue of a session without a connection does not need.
     pub fn shrink_queue(&mut self) {
         self.queue_mut().shrink();
-        if !self.is_buffer() {
+        if self.kind == Kind::Client {
             self.queue.pack();
         }
     }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use consensus::{Blob, NodeKey};
 use model::SessionGroup;
 use model::delayed::group_of;
-use streams::declaration::{Kind, split_id};
 
 use super::{ImageRecord, SessionsImage};
 use crate::division::DivisionProgress;
+use crate::kind::Kind;
 use crate::paged::PagedMap;
 use crate::queues::packed::SessionQueue;
 use crate::queues::walk::{QueueWalk, WorkQueues};
@@ -90,15 +90,19 @@ impl FinalState {
 /// A client's session or a stream belongs to one subgroup. The others get only the terms of a declared queue. A buffer may exist in all
 /// subgroups, but only the first one has its records.
 fn session_in_subgroup(session: &Session, subgroup: SessionGroup) -> Option<Session> {
-    let kind = split_id(&session.id).map(|(kind, _)| kind);
-    if !session.is_buffer() || kind.is_some() {
-        let is_home = SessionGroup::subgroup_for(session.id.as_bytes()) == subgroup;
-        let terms = || Session { subscriptions: Box::default(), queue: SessionQueue::default(), ..session.clone() };
-        return if is_home { Some(session.clone()) } else { (kind == Some(Kind::Queue)).then(terms) };
+    let is_home = || SessionGroup::subgroup_for(session.id.as_bytes()) == subgroup;
+    match session.kind {
+        Kind::Client | Kind::Stream => is_home().then(|| session.clone()),
+        Kind::Queue if is_home() => Some(session.clone()),
+        Kind::Queue => {
+            Some(Session { subscriptions: Box::default(), queue: SessionQueue::default(), ..session.clone() })
+        }
+        Kind::Buffer | Kind::DeadLetters | Kind::Relay => {
+            let mut buffer = Session { facts: facts_in_subgroup(session, subgroup)?, ..session.clone() };
+            if subgroup != SessionGroup::FIRST {
+                buffer.queue = SessionQueue::default();
+            }
+            Some(buffer)
+        }
     }
-    let mut buffer = Session { facts: facts_in_subgroup(session, subgroup)?, ..session.clone() };
-    if subgroup != SessionGroup::FIRST {
-        buffer.queue = SessionQueue::default();
-    }
-    Some(buffer)
 }

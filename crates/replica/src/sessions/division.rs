@@ -7,6 +7,7 @@ use model::SessionGroup;
 
 use super::Sessions;
 use crate::division::{DivideStep, DivisionProgress};
+use crate::kind::Kind;
 
 impl Sessions {
     pub(super) fn apply_divide_step(&mut self, from: NodeKey, step: DivideStep) {
@@ -24,7 +25,7 @@ impl Sessions {
 
     /// The ids of all sessions of clients.
     pub fn client_ids(&self) -> impl Iterator<Item = &str> {
-        self.table.iter().filter(|(_, session)| !session.is_buffer()).map(|(_, session)| &*session.id)
+        self.table.iter().filter(|(_, session)| session.kind == Kind::Client).map(|(_, session)| &*session.id)
     }
 
     /// True if no client has left anything in this state, or has ever been attached to it.

@@ -9,6 +9,7 @@ use model::{ConnectionEndCause, Options};
 
 use super::Sessions;
 use super::adoption::adopted_items;
+use crate::kind::Kind;
 use crate::lazy_list::LazyList;
 use crate::queues::item::{JournalMessage, QueueItem};
 use crate::queues::queue::{FlowControl, packet_id, position_of};
@@ -39,8 +40,9 @@ impl Sessions {
         let (known, has_past) = (self.table.find(terms.id), imported.past.is_some());
         let seen = imported.client_activity(known.map(|slot| &self.table[slot]));
         let Session {
-            // The client id is the same in both sessions.
+            // The client id is the same in both sessions, and so is the kind.
             id: _,
+            kind: _,
             // These four fields are taken from whichever of the two merged sessions expires later.
             rules: _,
             facts: _,
@@ -82,7 +84,7 @@ impl Sessions {
         {
             self.detach_merged_session(slot, will);
         }
-        if known.is_none() && !has_will && has_past && !self.table[slot].is_buffer() {
+        if known.is_none() && !has_will && has_past && self.table[slot].kind == Kind::Client {
             self.update_session(slot, |session| session.presence = presence);
         }
     }
@@ -123,7 +125,7 @@ impl Sessions {
                 .expires_at(own.rules)
                 .is_some_and(|own| presence.expires_at(terms.rules).is_none_or(|it| it > own)),
         };
-        if !ends_later || own.is_buffer() {
+        if !ends_later || own.kind != Kind::Client {
             return;
         }
         let limits = self.update_session(slot, |session| {

@@ -11,6 +11,7 @@ use model::routing::subscription::Target;
 use model::{DropReason, QueueStepKind};
 
 use super::Sessions;
+use crate::kind::Kind;
 use crate::notice::{Notice, UNREAD_DROPS_MAX};
 use crate::queues::backlog::BlockPool;
 use crate::queues::item::{ArrivingMessage, Delivery, QueueItem};
@@ -172,7 +173,7 @@ impl Sessions {
         let (after, is_dense) = (QueueFill::from_queue(queue, room), 4 * queue.window.len() > queue.window.capacity());
         // A sink buffer's window grows and shrinks with each finished batch. Shrinking it to the exact size would copy it
         // twice each time.
-        if flow == FlowControl::Stopped && !(is_dense && session.is_buffer()) {
+        if flow == FlowControl::Stopped && !(is_dense && session.kind != Kind::Client) {
             session.shrink_queue();
         }
         session.dropped = session.dropped.saturating_add(dropped as u32);
@@ -234,7 +235,7 @@ impl Sessions {
     }
 
     pub(super) fn shorten_session_queue(&mut self, slot: u32, most: BacklogSize) {
-        if self.table.pages.get(slot).is_none_or(Session::is_buffer) {
+        if self.table.pages.get(slot).is_none_or(|session| session.kind != Kind::Client) {
             return;
         }
         self.cut_queue(&QueueOwner::Session(slot), DropReason::Shortened, |editor, report| {

@@ -21,6 +21,7 @@ use consensus::{JournaledBytes, NodeKey};
 
 use super::Sessions;
 use super::merge::SessionImport;
+use crate::kind::Kind;
 use crate::notice::Notice;
 use crate::queues::item::QueueItem;
 use crate::queues::pace::DeliveryRate;
@@ -50,7 +51,7 @@ impl Sessions {
             .table
             .iter()
             .filter(|(_, session)| session.queue().len() > 0 || session.is_attached())
-            .filter(|(_, session)| formats::target_of(&session.id).is_none())
+            .filter(|(_, session)| session.kind != Kind::Relay)
             .map(|(slot, _)| slot)
             .collect();
         if self.supports_extensions() {
@@ -116,7 +117,7 @@ impl Sessions {
             }
             Extension::Import { subscribes, past } => {
                 if let Some(Request::Adopt(adopted)) = others.next_request()
-                    && formats::target_of(adopted.terms.id).is_none()
+                    && Kind::of(adopted.terms.id) != Kind::Relay
                 {
                     let past = past.filter(|_| self.has_version_3());
                     self.merge(SessionImport { from, adopted: *adopted, subscribes, past }, others.proposal);

@@ -10,10 +10,11 @@ use consensus::{Machine, Now, Shortage, StateSize};
 use model::routing::routes::split_shared_filter;
 use model::timing::replica::{EFFECT_MS, QUEUES_PER_MS, TRIM_PAUSE_MS};
 
+use crate::kind::Kind;
 use crate::queues::backlog::Backlog;
 use crate::queues::queue::{Queue, SHORTENED_MAX};
 use crate::queues::walk::QueueOwner;
-use crate::relays::formats::{RelayLimit, target_of};
+use crate::relays::formats::RelayLimit;
 use crate::request::{BacklogSize, Extension};
 use crate::sessions::{ITEM_BYTES, Sessions};
 use crate::shortage::admission::{FilterSums, StalledBacklogs};
@@ -290,11 +291,12 @@ impl TrimRound {
             return;
         };
         let session = owner.slot().map(|slot| &sessions.table[slot]);
-        let is_buffer = session.is_some_and(|session| session.is_buffer());
+        // The queue of a shared group has the messages of clients too.
+        let kind = session.map_or(Kind::Client, |session| session.kind);
         let (size, is_memory) =
             (backlog_usage(&queue.backlog, self.need.shortage), matches!(self.need.shortage, Shortage::Memory(_)));
         // QoS 0 messages are dropped in any case. Their size is estimated from the mean message size.
-        let qos0 = if is_buffer || !self.need.is_shortening {
+        let qos0 = if kind != Kind::Client || !self.need.is_shortening {
             0
         } else {
             size / queue.backlog.len.max(1) * u64::from(queue.backlog.qos0)
@@ -302,7 +304,8 @@ impl TrimRound {
         let tenant = owner.tenant(name);
         let declared = owner.slot().and_then(|slot| sessions.declared.by_slot.get(&slot));
         // Blocks take next to no memory.
-        let drops_oldest = declared.map_or(!is_buffer && !queue.limits.refuses, |it| it.drops_oldest() && !is_memory);
+        let drops_oldest =
+            declared.map_or(kind == Kind::Client && !queue.limits.refuses, |it| it.drops_oldest() && !is_memory);
         let is_shortened = self.need.is_shortening && drops_oldest;
         let Some(findings) = &mut self.findings else {
             if size > 0 {
@@ -324,8 +327,7 @@ impl TrimRound {
             (0..shorten_request_count(&queue, size, findings.level)).for_each(|_| request.encode_into(out));
         }
         // A short relay queue is no stalled backlog: its messages are in flight to another group.
-        let is_passing =
-            is_buffer && target_of(name).is_some() && !RelayLimit::Long.is_reached(queue.len(), queue.bytes());
+        let is_passing = kind == Kind::Relay && !RelayLimit::Long.is_reached(queue.len(), queue.bytes());
         if (is_shortened && self.need.room.is_none()) || is_passing || size - qos0 <= findings.large {
             return;
         }
@@ -335,7 +337,7 @@ impl TrimRound {
         match session {
             _ if is_short && findings.spares_short => {}
             _ if let Some(own) = declared => _ = findings.filters.insert(own.declaration.filter.as_str().into(), 1),
-            _ if is_buffer => _ = findings.buffers.insert(name.into()),
+            _ if kind.is_of_sink() || kind == Kind::Relay => _ = findings.buffers.insert(name.into()),
             _ if findings.filters.len() + findings.holding.len() >= FILTERS_MAX => {}
             _ if queue.limits.holds() && sessions.has_version_6() => _ = findings.holding.insert(owner.clone()),
             Some(session) => {

@@ -8,6 +8,7 @@ use model::Options;
 use model::queue_view::{Bookmark, Content, Placement, QueueName, QueueRange, QueueSummary, Step, resume};
 
 use crate::Replica;
+use crate::kind::Kind;
 use crate::queues::item::QueueItem;
 use crate::queues::queue::Queue;
 
@@ -73,7 +74,7 @@ impl Replica {
             QueueName::Shared(key) => Some(sessions.work_queues.get(&**key).map(Cow::Borrowed).unwrap_or_default()),
             QueueName::Queued(id) | QueueName::Inflight(id) => {
                 let session = &sessions.table[sessions.table.find(id)?];
-                (!session.is_buffer() && !session.is_still_in_node_memory()).then(|| session.queue())
+                (session.kind == Kind::Client && !session.is_still_in_node_memory()).then(|| session.queue())
             }
         }
     }
