@@ -269,6 +269,10 @@ impl Records for RetainedStore {
     }
 
     fn apply(&mut self, key: &[u8], stamp: Stamp, value: Option<&[u8]>, origin: Origin) {
+        // No topic is this long, and the change log could not store it.
+        if key.len() > usize::from(u16::MAX) {
+            return;
+        }
         self.clock.observe(stamp, Clock::epoch());
         self.purge_tombstones();
         self.retained.apply(key, stamp, value, origin);

@@ -12,6 +12,7 @@ use cluster::Stamp;
 use parking_lot::{Condvar, Mutex};
 use store::{Durability, Space, Store, StoreError};
 
+use crate::abort_on_panic::AbortOnPanic;
 use crate::allocator::release_free_memory;
 use crate::histogram::Histogram;
 use crate::inbox::{self, Inbox, Sender, Wake};
@@ -91,7 +92,11 @@ pub fn start(store: Store) -> std::io::Result<DiskThread> {
     let status = Arc::new(DiskThreadState::default());
     let (jobs, inbox) = inbox::inbox(Box::new(status.clone()));
     let disk = Disk { jobs, status: status.clone() };
-    let thread = std::thread::Builder::new().name("disk".into()).spawn(move || run(&store, &inbox, &status))?;
+    let thread = std::thread::Builder::new().name("disk".into()).spawn(move || {
+        // Without this thread the node would look healthy, and acknowledge nothing that needs the disk.
+        let _abort_on_panic = AbortOnPanic;
+        run(&store, &inbox, &status)
+    })?;
     Ok(DiskThread { disk, thread })
 }
 

@@ -6,6 +6,7 @@
 mod change_log;
 mod files;
 mod journal;
+mod long_keys;
 mod names;
 mod rebuild;
 mod repair;
@@ -177,12 +178,24 @@ impl Store {
         })
     }
 
-    /// All records of a space in the order of their keys.
+    /// All records of a space in the order of their keys. Records with an empty key, or one of more than 65,535 bytes, come last.
     pub fn scan(&self, space: &Space) -> Result<impl Iterator<Item = Result<Record, StoreError>> + use<>, StoreError> {
-        self.scan_from(space, b"")
+        let long = self.with_engine(|engine| {
+            let exists = engine.database.keyspace_exists(long_keys::SPACE);
+            exists.then(|| Ok(engine.long_keyspace()?.prefix(long_keys::prefix(space)))).transpose()
+        })?;
+        let store = self.clone();
+        let long = long.into_iter().flatten().filter_map(move |guard| {
+            guard
+                .value()
+                .map(|stored| long_keys::decode(&stored))
+                .map_err(|cause| store.close_after_error(cause))
+                .transpose()
+        });
+        Ok(self.scan_from(space, b"")?.chain(long))
     }
 
-    /// The records of a space from the key `first` on.
+    /// The records of a space from the key `first` on. This is for spaces whose keys have 1 to 65,535 bytes.
     pub fn scan_from(
         &self,
         space: &Space,
@@ -278,6 +291,10 @@ impl Engine {
         Ok(keyspace)
     }
 
+    fn long_keyspace(&self) -> fjall::Result<Keyspace> {
+        self.keyspace(&Space(long_keys::SPACE.into()))
+    }
+
     /// Starts flushing the buffered records to table files.
     ///
     /// The engine could do this by itself, but it would send its worker thread one request per batch, and it deadlocks
@@ -314,11 +331,12 @@ pub struct Batch<'a> {
 }
 
 impl Batch<'_> {
-    /// Sets a key.
+    /// Sets a key, which may have any length.
     pub fn put(&mut self, space: &Space, key: &[u8], value: &[u8]) {
         self.bytes += (key.len() + value.len()) as u64;
-        match self.engine.keyspace(space) {
-            Ok(keyspace) => self.changes.insert(&keyspace, key, value),
+        match self.locate(space, key) {
+            Ok((keyspace, None)) => self.changes.insert(&keyspace, key, value),
+            Ok((keyspace, Some(digest))) => self.changes.insert(&keyspace, digest, long_keys::stored_value(key, value)),
             Err(fault) => self.fault = Some(fault),
         }
     }
@@ -326,9 +344,18 @@ impl Batch<'_> {
     /// Removes a key. It need not exist.
     pub fn delete(&mut self, space: &Space, key: &[u8]) {
         self.bytes += key.len() as u64;
-        match self.engine.keyspace(space) {
-            Ok(keyspace) => self.changes.remove(&keyspace, key),
+        match self.locate(space, key) {
+            Ok((keyspace, digest)) => self.changes.remove(&keyspace, digest.as_deref().unwrap_or(key)),
             Err(fault) => self.fault = Some(fault),
+        }
+    }
+
+    /// Returns the keyspace of a record, and the key that replaces a long one.
+    fn locate(&self, space: &Space, key: &[u8]) -> fjall::Result<(Keyspace, Option<Vec<u8>>)> {
+        if long_keys::is_long(key) {
+            Ok((self.engine.long_keyspace()?, Some(long_keys::stored_key(space, key))))
+        } else {
+            Ok((self.engine.keyspace(space)?, None))
         }
     }
 }
@@ -350,6 +377,31 @@ mod tests {
         while !store.flush_when_idle().expect("rests") || waiting() > WRITE_BUFFER_BYTES {
             assert!(Instant::now() < until, "{} bytes wait", waiting());
             std::thread::yield_now();
+        }
+    }
+
+    #[test]
+    fn a_key_of_any_length_is_stored_replaced_and_removed() {
+        let (dir, copy) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+        let keys = [0, 1, 65_535, 65_536, 65_537, 200_000].map(|length| "k".repeat(length));
+        {
+            let store = Store::open(dir.path()).expect("opens");
+            let [one, other] = ["one", "one more"].map(|name| store.space(name).expect("a space"));
+            for (space, value) in [(&one, b"old"), (&one, b"new"), (&other, b"its")] {
+                let all = |batch: &mut Batch<'_>| keys.iter().for_each(|key| batch.put(space, key.as_bytes(), value));
+                store.write(Durability::System, all).expect("writes");
+            }
+            store.write(Durability::Disk, |batch| batch.delete(&one, keys[3].as_bytes())).expect("writes");
+        }
+        rebuild::rebuild(dir.path(), copy.path()).expect("a repair copies the records");
+        for path in [dir.path(), copy.path()] {
+            let store = Store::open(path).expect("opens");
+            let stored = |name| {
+                let all = store.scan(&store.space(name).expect("a space")).expect("scans");
+                std::collections::BTreeSet::from_iter(all.map(|record| record.expect("a record")))
+            };
+            assert!(stored("one") == [0, 1, 2, 4, 5].map(|at| record(&keys[at], "new")).into());
+            assert!(stored("one more") == keys.each_ref().map(|key| record(key, "its")).into());
         }
     }
 
