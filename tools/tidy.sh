@@ -15,7 +15,7 @@ cluster:
 consensus:
 store:
 model: mqtt cluster consensus config
-streams: mqtt consensus model
+streams: mqtt consensus config model
 replica: mqtt cluster consensus config model streams
 broker: mqtt cluster consensus config model streams replica
 control: mqtt cluster consensus broker config

@@ -14,6 +14,7 @@ pub mod expression;
 pub mod foreign_file;
 mod front_end;
 mod groups;
+pub mod human;
 mod layers;
 mod lines;
 mod listing;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use config::human;
+
 /// Formats an uptime: `4 minutes, 52 seconds`; `1 days, 0 hours, 3 minutes, 9 seconds`. As in EMQ X 4.4, units are plural.
 pub fn uptime(since_start: Duration) -> String {
     let seconds = since_start.as_secs();
@@ -51,34 +53,24 @@ pub fn rfc3339(seconds: u64) -> String {
     format!("{local}{sign}{hours:02}:{minutes:02}")
 }
 
-/// Reads a time such as `2024-03-05T08:00:00+01:00` or `…Z` as seconds since 1970. Fractions of a second are ignored.
+/// The clock and the time zone of this process, for the readers of times.
+pub fn now() -> human::Now {
+    human::Now { unix_ms: crate::Clock::epoch().0, utc_offset: Some(utc_offset) }
+}
+
+/// Reads a time that a user has typed as microseconds since 1970, see [`human::time`].
+pub fn read_time(text: &str) -> Result<u64, String> {
+    human::time(text, now())
+}
+
+/// Like [`read_time`], in whole seconds.
+pub fn read_seconds(text: &str) -> Result<u64, String> {
+    read_time(text).map(|micros| micros / 1_000_000)
+}
+
+/// Like [`read_seconds`], without the cause of a refusal.
 pub fn parse_rfc3339(text: &str) -> Option<u64> {
-    let (local, rest) = text.split_at_checked(19)?;
-    let number = |text: &str| text.bytes().all(|b| b.is_ascii_digit()).then(|| text.parse::<i64>().ok())?;
-    let fields: Vec<i64> = [0..4, 5..7, 8..10, 11..13, 14..16, 17..19]
-        .into_iter()
-        .map(|part| number(local.get(part)?))
-        .collect::<Option<_>>()?;
-    let signs: String = [4, 7, 10, 13, 16].iter().filter_map(|at| local.chars().nth(*at)).collect();
-    let &[year, month, day, hour, minute, second] = &*fields else { return None };
-    let date = [year, month, day].map(i128::from);
-    let days = mqtt::calendar::days_since_epoch(date);
-    let is_valid = ["--T::", "--t::", "-- ::"].contains(&&*signs)
-        && mqtt::calendar::date_from_epoch_days(days) == date
-        && hour < 24
-        && minute < 60
-        && second <= 60;
-    let zone = rest.trim_start_matches(|c: char| c == '.' || c.is_ascii_digit());
-    let offset = match zone.as_bytes() {
-        b"Z" | b"z" => 0,
-        [sign @ (b'+' | b'-'), _, _, b':', _, _] => {
-            let minutes = number(zone.get(1..3)?)? * 60 + number(zone.get(4..6)?)?;
-            if *sign == b'-' { -minutes } else { minutes }
-        }
-        _ => return None,
-    };
-    let seconds = ((days as i64 * 24 + hour) * 60 + minute - offset) * 60 + second;
-    u64::try_from(seconds).ok().filter(|_| is_valid)
+    read_seconds(text).ok()
 }
 
 /// Formats milliseconds since 1970 as local time without leading zeros, as 4.4 does for exports: `2020-3-24 8:1:5`.
@@ -138,26 +130,16 @@ mod tests {
     }
 
     #[test]
-    fn a_time_with_an_offset_is_read_as_it_was_written() {
+    fn each_printed_time_age_and_size_is_read_back() {
         for seconds in [0, 951_782_400, 1_709_622_000, 4_102_444_799] {
-            assert_eq!(parse_rfc3339(&rfc3339(seconds)), Some(seconds), "{}", rfc3339(seconds));
+            let ms = seconds * 1_000;
+            for text in [rfc3339(seconds), local_time(ms), unpadded_local_time(ms), crate::log::rfc3339(ms)] {
+                assert_eq!(read_seconds(&text), Ok(seconds), "{text}");
+            }
+            assert_eq!(human::age(&uptime(Duration::from_secs(seconds))), Ok(Duration::from_secs(seconds)));
         }
-        assert_eq!(parse_rfc3339("2024-03-05T08:00:00+01:00"), Some(1_709_622_000));
-        assert_eq!(parse_rfc3339("2024-03-05T01:30:00.123-05:30"), Some(1_709_622_000));
-        assert_eq!(parse_rfc3339("2000-02-29T00:00:00Z"), Some(951_782_400));
-        for wrong in [
-            "",
-            "2024-03-05",
-            "2024-03-05T08:00:00",
-            "2024-13-05T08:00:00Z",
-            "2024-02-31T08:00:00Z",
-            "2023-02-29T08:00:00Z",
-            "2100-02-29T08:00:00Z",
-            "2024-04-31T08:00:00Z",
-            "2024-03-05T08:00:00+é1",
-            "x".repeat(30).as_str(),
-        ] {
-            assert_eq!(parse_rfc3339(wrong), None, "{wrong}");
+        for bytes in [0, 512, 101_449_728, 3 << 40] {
+            assert_eq!(human::size(&size(bytes)), Ok(bytes));
         }
     }
 }

@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use mqtt::{Epoch, tenant};
+use config::human;
+use mqtt::tenant;
 
 use crate::cursor::{Cursor, Start};
 use crate::declaration::{Declaration, Terms};
@@ -104,21 +105,12 @@ impl Catalog {
     }
 }
 
-/// Reads START: `latest`, `earliest`, microseconds since 1970, or an age such as `-2h`.
-pub fn parse_start(text: &str, now: Epoch) -> Option<Start> {
-    let number = |digits: &str| digits.parse::<u64>().ok().filter(|_| !digits.starts_with('+'));
+/// Reads START: `latest`, `earliest`, or a [time](human::time).
+pub fn parse_start(text: &str, now: human::Now) -> Result<Start, String> {
     match text {
-        "latest" => Some(Start::Latest(now.0.saturating_mul(1_000))),
-        "earliest" => Some(Start::At(0)),
-        _ => match text.strip_prefix('-') {
-            None => number(text).map(Start::At),
-            Some(age) => {
-                let units = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
-                let ms =
-                    units.iter().find_map(|(unit, ms)| Some(number(age.strip_suffix(unit)?)?.saturating_mul(*ms)))?;
-                Some(Start::At(now.0.saturating_sub(ms).saturating_mul(1_000)))
-            }
-        },
+        "latest" => Ok(Start::Latest(now.unix_ms.saturating_mul(1_000))),
+        "earliest" => Ok(Start::At(0)),
+        _ => human::time(text, now).map(Start::At),
     }
 }
 
@@ -166,10 +158,11 @@ mod tests {
 
     #[test]
     fn a_start_is_a_word_a_time_or_an_age() {
-        let start = |text| parse_start(text, Epoch(10_000_000));
-        assert_eq!(["earliest", "17", "-2h", "-5ms", "-9999999999999999d"].map(start), {
-            [0, 17, 2_800_000_000, 9_999_995_000, 0].map(|at| Some(Start::At(at)))
+        let start = |text| parse_start(text, human::Now { unix_ms: 10_000_000, utc_offset: None }).ok();
+        assert_eq!(["earliest", "1970-01-01T00:00:17Z", "-2h", "-5ms", "-9999d", "1799409600"].map(start), {
+            [0, 17_000_000, 2_800_000_000, 9_999_995_000, 0, 1_799_409_600_000_000].map(|at| Some(Start::At(at)))
         });
-        assert_eq!(["", "-2", "-h", "2h", "+7", "-1.5h", "now"].map(start), [None; 7]);
+        assert_eq!(start("latest"), Some(Start::Latest(10_000_000_000)));
+        assert_eq!(["", "-2", "-h", "2h", "+7", "17", "-6M"].map(start), [None; 7]);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use platform::format::parse_rfc3339;
+use platform::format::read_seconds;
 
 use super::table::{self, FileError, Row};
 use super::{Ban, BanTarget, Kind};
@@ -32,7 +32,7 @@ fn read_row([kind, who, by, reason, at, until]: [String; 6], now: u64) -> Result
     BanTarget::parse(kind, &who)?;
     let time = |column: &str, text: &str| match text {
         "" | "infinity" => Ok(None),
-        _ => (text.parse().ok().or_else(|| parse_rfc3339(text)).map(Some))
+        _ => (text.parse().ok().or_else(|| read_seconds(text).ok()).map(Some))
             .ok_or_else(|| format!("{column} must be seconds since 1970, or a time such as 2030-01-31T12:00:00Z")),
     };
     let by = if by.is_empty() { "file".to_owned() } else { by };

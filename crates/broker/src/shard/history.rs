@@ -39,7 +39,9 @@ impl StreamReads {
         let Some(address) = self.catalog.address(client.mountpoint(), subscribed.filter()) else { return Ok(None) };
         let of_property =
             || properties.find(|it| if let Property::User((START_PROPERTY, text)) = it { Some(text) } else { None });
-        let start = parse_start(address.start.or_else(of_property).unwrap_or("latest"), fx.epoch());
+        // The time zone of a client is unknown.
+        let now = config::human::Now { unix_ms: fx.epoch().0, utc_offset: None };
+        let start = parse_start(address.start.or_else(of_property).unwrap_or("latest"), now).ok();
         let (subscription, others) = (mounted(), self.cursors_of(slot, client));
         match start.filter(|_| address.exists && matches!(subscribed, ParsedFilter::Plain(_))) {
             None => Err(Reason::TopicFilterInvalid),

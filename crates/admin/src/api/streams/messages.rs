@@ -12,7 +12,6 @@ use management::queue_view::message::{MessageFormat, QueuedMessage};
 use management::refusal::run_blocking;
 use management::streams::letters::{self, LetterId};
 use management::streams::log::NodeLog;
-use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
@@ -21,8 +20,6 @@ use tokio::sync::Semaphore;
 use super::find;
 use crate::rest::{Answer, Refusal, Request, Result};
 
-/// A time in seconds or milliseconds is in this range. As microseconds it would be before 1974.
-const OTHER_UNITS: std::ops::Range<u64> = 1_000_000_000..100_000_000_000_000;
 const LIMIT_MAX: u64 = 10_000;
 /// A page ends after this time, also if its search has found nothing yet.
 const SEARCH_LIMIT: Duration = Duration::from_secs(2);
@@ -81,16 +78,9 @@ fn format_and_limit(admin: &Admin, request: &Request) -> Result<(MessageFormat, 
 
 fn position(request: &Request, name: &str, default: u64) -> Result<u64> {
     let Some(text) = request.query(name) else { return Ok(default) };
-    let of_date = || Some(Start::At(platform::format::parse_rfc3339(text)?.saturating_mul(1_000_000)));
-    match parse_start(text, Clock::epoch()).or_else(of_date) {
-        Some(Start::At(position) | Start::Latest(position))
-            if !OTHER_UNITS.contains(&position) || text.starts_with('-') =>
-        {
-            Ok(position)
-        }
-        _ => Err(Refusal::bad_parameter(format!(
-            "{name} must be an age such as -2h, a time such as 2027-01-31T12:00:00Z, microseconds since 1970, earliest or latest"
-        ))),
+    match parse_start(text, platform::format::now()) {
+        Ok(Start::At(position) | Start::Latest(position)) => Ok(position),
+        Err(cause) => Err(Refusal::bad_parameter(format!("{name}: {cause}"))),
     }
 }
 
