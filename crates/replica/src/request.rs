@@ -209,25 +209,21 @@ pub enum Extension<'a> {
 /// A request about streams and declared queues. Their creation needs state machine version 5.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum DeclaredRequest<'a> {
-    Change(#[serde(borrow)] streams::log::Change<'a>),
+    /// The condition needs state machine version 6.
+    Change(
+        #[serde(borrow)] streams::log::Change<'a>,
+        #[serde(deserialize_with = "codec::or_default")] streams::log::Condition,
+    ),
     /// A worker has ended its connection. No message at or after this position has been sent.
     Abandoned(AttachmentToken, u64),
     /// The job with this packet identifier is a dead letter.
     Rejected(AttachmentToken, u16, streams::log::Failure),
     /// Ends the connection of a worker, unless it has made progress since the leader has looked.
-    TimedOut {
-        node: NodeKey,
-        handle: AttachmentToken,
-        progress: u64,
-    },
+    TimedOut { node: NodeKey, handle: AttachmentToken, progress: u64 },
     /// Gives the waiting jobs of the shared group with this key to idle workers.
     Serve(&'a str),
     /// Queues messages of a stream, each with its options, and stores the marker of the cursor after them.
-    Advance {
-        handle: AttachmentToken,
-        cursor: &'a str,
-        messages: Vec<(u32, CheckedMessageBytes<'a>)>,
-    },
+    Advance { handle: AttachmentToken, cursor: &'a str, messages: Vec<(u32, CheckedMessageBytes<'a>)> },
 }
 
 /// The direct QoS 0 messages that a connection had not sent at its end, and those that came later.
@@ -691,7 +687,7 @@ pub(crate) fn has_subscription(mut proposal: &[u8]) -> bool {
         Request::Prepare(_, subscriptions) => !subscriptions.is_empty(),
         Request::Publish { frame, .. } => matches!(
             Extension::parse(frame.0),
-            Some(Extension::Declared(DeclaredRequest::Change(streams::log::Change::Declare(_))))
+            Some(Extension::Declared(DeclaredRequest::Change(streams::log::Change::Declare(_), _)))
         ),
         _ => false,
     })

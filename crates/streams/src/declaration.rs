@@ -5,6 +5,8 @@ use model::SessionGroup;
 use model::routing::groups::shared_key;
 use serde::{Deserialize, Serialize};
 
+use crate::log::Status;
+
 const RECORD_FORMAT: u8 = 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -107,9 +109,23 @@ pub struct Record {
     pub declaration: Option<Declaration>,
     /// The queues or streams of this name that were created up to this time are deleted.
     pub deleted_at: u64,
+    /// True if the deletion was for an empty one. It is undone if that has got data meanwhile. Release 0.6 ignores this field.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub keeps_data: bool,
 }
 
 impl Record {
+    /// The record for a declaration of the Raft log, which no earlier deletion removes.
+    pub fn adopting(self, declaration: &Declaration) -> Record {
+        let deleted_at = self.deleted_at.min(declaration.created_at.saturating_sub(1));
+        Record { declaration: Some(declaration.clone()), deleted_at, ..self }
+    }
+
+    /// True if this record removes what a session group has.
+    pub fn deletes(&self, status: &Status) -> bool {
+        status.declaration.created_at <= self.deleted_at && !(self.keeps_data && status.count() > 0)
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![RECORD_FORMAT];
         codec::put(&mut bytes, self);
@@ -129,9 +145,9 @@ mod tests {
     fn a_record_of_format_1_stays_readable() {
         let terms = Terms::Stream(StreamTerms { max_age_secs: 3, max_bytes: 4, refuses: true });
         let declaration = Declaration { name: "m".into(), filter: "#".into(), terms, created_at: 5, changed_at: 6 };
-        let record = Record { declaration: Some(declaration), deleted_at: 7 };
+        let record = Record { declaration: Some(declaration), deleted_at: 7, keeps_data: false };
         let stored = [1, 1, 1, b'm', 1, b'#', 1, 3, 4, 1, 5, 6, 7];
-        assert_eq!((Record::decode(&stored), record.encode()), (Some(record), stored.to_vec()));
+        assert_eq!((Record::decode(&stored), record.encode()), (Some(record), [&stored[..], &[0]].concat()));
         assert_eq!(split_id(&Kind::Queue.id("a b")), Some((Kind::Queue, "a b")));
         assert_eq!(split_id("\0buffer x"), None);
     }

@@ -11,7 +11,7 @@ use model::{SessionGroup, SessionGroups};
 use crate::block::{BLOCK_BYTES, BLOCK_MESSAGES, Block, BlockWriter};
 use crate::declaration::{Declaration, Record, StreamTerms, Terms};
 use crate::index::{INDEX_BLOCKS, IndexWriter};
-use crate::log::{Audience, Change, Form, Item, ItemId, Log, Status, Wanted};
+use crate::log::{Audience, Change, Condition, Form, Item, ItemId, Log, Status, Wanted};
 
 const PAUSE_MS: u64 = 1_000;
 /// The pause after a round that has sealed or changed something.
@@ -19,6 +19,8 @@ const BUSY_PAUSE_MS: u64 = 50;
 /// A head that is too small for a block is sealed after this fraction of the stream's maximum age, or after an hour.
 const AGE_SHARE: u64 = 16;
 const HEAD_AGE_MS_MAX: u64 = 3_600_000;
+/// A writer stores its record after the Raft log has the declaration. The keeper leaves it this time for that.
+const WRITER_MS: u64 = 5_000;
 /// Number of blocks that one read may have.
 const READ_BLOCKS: usize = 64;
 
@@ -29,7 +31,7 @@ pub type Records = Arc<BTreeMap<String, Record>>;
 pub trait Host {
     fn records(&self) -> Records;
 
-    /// The Raft log has a declaration without a record, as after a join. The host writes that record.
+    /// The Raft log has a declaration that the records lack, as after a join. The host writes [`Record::adopting`].
     fn adopt(&self, declaration: &Declaration);
 
     /// Takes the streams and queues of a group in each round. There are none unless this node leads it.
@@ -52,13 +54,13 @@ async fn round(log: &impl Log, host: &impl Host, group: SessionGroup) -> bool {
     host.report(group, survey.as_ref().map_or(&[], |it| &it.all));
     let Some(survey) = survey else { return false };
     let records = host.records();
-    let mut present = BTreeMap::from_iter(survey.all.iter().map(|it| (it.declaration.id(), &it.declaration)));
+    let present = BTreeMap::from_iter(survey.all.iter().map(|it| (it.declaration.id(), it)));
     for (id, record) in records.iter() {
         reconcile(log, group, id, record, present.get(id).copied()).await;
     }
-    present
-        .retain(|id, it| records.get(id).is_none_or(|own| own.declaration.is_none() && own.deleted_at < it.created_at));
-    present.values().for_each(|declaration| host.adopt(declaration));
+    let unrecorded =
+        present.iter().filter(|(id, it)| lacks(records.get(*id).unwrap_or(&Record::default()), it, log.epoch().0));
+    unrecorded.for_each(|(_, status)| host.adopt(&status.declaration));
     let mut is_busy = false;
     for status in &survey.all {
         if let Terms::Stream(terms) = status.declaration.terms {
@@ -68,18 +70,30 @@ async fn round(log: &impl Log, host: &impl Host, group: SessionGroup) -> bool {
     is_busy
 }
 
+/// True if a record has to follow the Raft log.
+fn lacks(record: &Record, status: &Status, now: u64) -> bool {
+    let Declaration { created_at, changed_at, .. } = status.declaration;
+    if created_at <= record.deleted_at {
+        return !record.deletes(status);
+    }
+    record.declaration.as_ref().is_none_or(|own| own.changed_at < changed_at) && now.abs_diff(changed_at) > WRITER_MS
+}
+
 /// Makes a group match the record of one name. Returns `None` if the group has not answered.
 pub async fn reconcile(
     log: &impl Log,
     group: SessionGroup,
     id: &str,
     record: &Record,
-    mut present: Option<&Declaration>,
+    mut present: Option<&Status>,
 ) -> Option<()> {
-    if present.take_if(|it| it.created_at <= record.deleted_at).is_some() {
-        log.change(group, Change::Delete(id, record.deleted_at)).await?;
+    if present.take_if(|it| record.deletes(it)).is_some() {
+        let condition = Condition { keeps_data: record.keeps_data, ..Condition::default() };
+        log.change_if(group, Change::Delete(id, record.deleted_at), condition).await?;
     }
-    let is_due = |it: &&Declaration| it.belongs_in(group) && present.is_none_or(|old| old.changed_at < it.changed_at);
+    let is_due = |it: &&Declaration| {
+        it.belongs_in(group) && present.is_none_or(|old| old.declaration.changed_at < it.changed_at)
+    };
     match record.declaration.as_ref().filter(is_due) {
         Some(declaration) => log.change(group, Change::Declare(declaration.clone())).await,
         None => Some(()),
@@ -153,4 +167,46 @@ async fn build_index(log: &impl Log, group: SessionGroup, id: &str, from: u64) -
         }
     }
     log.change(group, Change::Index { id, from, last: last?, index: Raw(&writer.finish()) }).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::{Amount, Extent};
+
+    fn status(created_at: u64, changed_at: u64, count: u64) -> Status {
+        let terms = Terms::Stream(StreamTerms { max_age_secs: 0, max_bytes: 1, refuses: false });
+        Status {
+            declaration: Declaration { name: "m".into(), filter: "#".into(), terms, created_at, changed_at },
+            extent: Extent::default(),
+            head: Amount { count, bytes: count },
+            first_in_head: None,
+            first_block: None,
+            is_full: false,
+            waiting: Amount::default(),
+            waiting_since: None,
+            working: 0,
+            workers: 0,
+        }
+    }
+
+    #[test]
+    fn a_deletion_without_consent_is_undone_if_it_meets_data() {
+        let (deletion, full) =
+            (|keeps_data| Record { declaration: None, deleted_at: 20, keeps_data }, status(10, 10, 3));
+        assert!(deletion(false).deletes(&full) && !lacks(&deletion(false), &full, 30));
+        assert!(deletion(true).deletes(&status(10, 10, 0)) && !lacks(&deletion(true), &status(10, 10, 0), 30));
+        assert!(!deletion(true).deletes(&full) && lacks(&deletion(true), &full, 30));
+        let restored = deletion(true).adopting(&full.declaration);
+        assert!(!restored.deletes(&status(10, 10, 0)) && !lacks(&restored, &full, u64::MAX));
+    }
+
+    #[test]
+    fn a_record_follows_a_later_declaration_that_its_writer_has_not_stored() {
+        let (old, new) = (status(10, 10, 0), status(10, 20, 0));
+        for record in [Record::default(), Record::default().adopting(&old.declaration)] {
+            assert!(!lacks(&record, &new, 21) && lacks(&record, &new, 21 + WRITER_MS));
+        }
+        assert!(!lacks(&Record::default().adopting(&new.declaration), &old, u64::MAX));
+    }
 }

@@ -7,7 +7,7 @@ use model::{SessionGroup, SessionGroups};
 use mqtt::{Epoch, Now};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::declaration::Declaration;
+use crate::declaration::{Declaration, StreamTerms};
 
 /// The driver of the procedures of this crate.
 #[allow(async_fn_in_trait, reason = "the simulation has futures that cannot be sent")]
@@ -40,8 +40,13 @@ pub trait Log {
 
     /// Returns once the change is applied, and all running nodes have its routes.
     async fn change(&self, group: SessionGroup, change: Change<'_>) -> Option<()> {
+        self.change_if(group, change, Condition::default()).await
+    }
+
+    /// Like [`Log::change`]. A later survey tells whether the condition has held.
+    async fn change_if(&self, group: SessionGroup, change: Change<'_>, condition: Condition) -> Option<()> {
         let mut bytes = Vec::new();
-        codec::put(&mut bytes, &change);
+        codec::put(&mut bytes, &(change, condition));
         self.ask(group, Query::Change(bytes)).await.map(drop)
     }
 }
@@ -51,8 +56,12 @@ pub enum Query {
     Survey(Audience),
     /// Reads the items of the session with this id. A queue has its dead letters there.
     Read(String, Wanted),
-    /// An encoded [`Change`].
+    /// An encoded [`Change`] with its [`Condition`].
     Change(Vec<u8>),
+    /// A survey for an operator that needs only the sessions with these ids. A guest asks its upstream for all.
+    SurveyOf(Vec<String>),
+    /// Counts the messages that the stream with this id would drop for other terms. Release 0.6 does not answer.
+    Excess(String, StreamTerms),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,6 +88,7 @@ pub enum Answer {
     Survey(Survey),
     Excerpt(Option<Excerpt>),
     Applied,
+    Count(u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -86,6 +96,9 @@ pub struct Survey {
     /// Always true. Release 0.6 decodes this field.
     pub takes_declarations: bool,
     pub all: Vec<Status>,
+    /// True if the replica hears no leader, so that other nodes may have a later state.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub is_stale: bool,
 }
 
 /// The state of a stream or queue in one session group.
@@ -102,9 +115,16 @@ pub struct Status {
     /// The jobs that wait for a worker, and the time of the first.
     pub waiting: Amount,
     pub waiting_since: Option<u64>,
-    /// The jobs that workers have, and the connected workers.
+    /// The jobs that workers have, and the connected workers. Only operators get the jobs of absent and of unsubscribed workers.
     pub working: u64,
     pub workers: u32,
+}
+
+impl Status {
+    /// The number of its messages, or of its jobs and dead letters.
+    pub fn count(&self) -> u64 {
+        self.extent.messages + self.head.count + self.waiting.count + self.working
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -231,4 +251,22 @@ pub enum Change<'a> {
     Trim(&'a str),
     /// Removes the dead letters with these ids, which ascend. They become jobs again if `resends` is set.
     Letters { id: &'a str, letters: Vec<ItemId>, resends: bool },
+}
+
+/// The Raft log skips a [`Change::Declare`] or a [`Change::Delete`] unless this holds (ADR 0176). Machine version 5 ignores it.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Condition {
+    pub expects: Expected,
+    /// The change may delete no message, job or dead letter.
+    pub keeps_data: bool,
+}
+
+/// The declaration that a change is to find.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub enum Expected {
+    #[default]
+    Any,
+    /// No declaration has its name, and no other queue has its shared group.
+    Absent,
+    ChangedAt(u64),
 }

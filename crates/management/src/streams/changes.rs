@@ -72,10 +72,11 @@ pub fn disk_warning(node: &Node, all: &[Declaration]) -> Option<String> {
 
 /// The record that creates or changes a declaration.
 pub fn record_for(node: &Node, new: &Declaration) -> Record {
-    let (Record { declaration: old, deleted_at }, now) = (record_of(node, new.kind(), &new.name), Clock::epoch().0);
+    let (Record { declaration: old, deleted_at, keeps_data }, now) =
+        (record_of(node, new.kind(), &new.name), Clock::epoch().0);
     let created_at = old.as_ref().map_or(now.max(deleted_at + 1), |old| old.created_at);
     let changed_at = old.map_or(created_at, |old| now.max(old.changed_at + 1));
-    Record { declaration: Some(Declaration { created_at, changed_at, ..new.clone() }), deleted_at }
+    Record { declaration: Some(Declaration { created_at, changed_at, ..new.clone() }), deleted_at, keeps_data }
 }
 
 /// Returns once all running nodes store its messages.
@@ -89,20 +90,24 @@ pub async fn delete(node: &Arc<Node>, old: &Declaration) -> Result<()> {
     let (id, overview) = (old.id(), Overview::take(&NodeLog(node.clone())).await);
     let created = overview.by_id.get(&id).into_iter().flatten().map(|(_, it)| it.declaration.created_at);
     let deleted_at = created.fold(Clock::epoch().0.max(old.created_at), u64::max);
-    write(node, &id, &Record { declaration: None, deleted_at }, &overview).await
+    write(node, &id, &Record { declaration: None, deleted_at, keeps_data: false }, &overview).await
 }
 
 /// Deletes those of some tenants, without waiting for the Raft log.
 pub async fn delete_of_tenants(node: &Arc<Node>, is_deleted: impl Fn(&str) -> bool) -> Result<()> {
     let own = declarations(node).into_iter().filter(|it| tenant::of(&it.name).is_some_and(&is_deleted));
-    let gone = |it: &Declaration| Record { declaration: None, deleted_at: Clock::epoch().0.max(it.created_at) };
+    let gone = |it: &Declaration| Record {
+        declaration: None,
+        deleted_at: Clock::epoch().0.max(it.created_at),
+        keeps_data: false,
+    };
     records::write_many(node, own.map(|it| record_write(&it.id(), Some(&gone(&it)))).collect()).await
 }
 
 async fn write(node: &Arc<Node>, id: &str, record: &Record, overview: &Overview) -> Result<()> {
     records::write_many(node, vec![record_write(id, Some(record))]).await?;
     let (log, parts) = (&NodeLog(node.clone()), overview.by_id.get(id).map_or(&[][..], Vec::as_slice));
-    let present = |group| parts.iter().find(|(own, _)| *own == group).map(|(_, status)| &status.declaration);
+    let present = |group| parts.iter().find(|(own, _)| *own == group).map(|(_, status)| status);
     let groups = Vec::from_iter(log.groups().iter());
     let done = join_all(groups.into_iter().map(|group| reconcile(log, group, id, record, present(group)))).await;
     if done.contains(&None) {

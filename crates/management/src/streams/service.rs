@@ -109,7 +109,7 @@ impl Host for NodeHost {
 
     fn adopt(&self, declaration: &Declaration) {
         let known = record_of(&self.node, declaration.kind(), &declaration.name);
-        let record = Record { declaration: Some(declaration.clone()), ..known };
+        let record = known.adopting(declaration);
         tracing::warn!(name = declaration.name, "the Raft log has brought a {}", declaration.kind().word());
         drop(self.node.write_records(vec![record_write(&declaration.id(), Some(&record))]));
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use consensus::{BlobContents, Now, codec};
+use model::routing::groups::group_tag;
 use model::timing::replica::POLL_MS;
 use streams::declaration::Kind;
 use streams::index::INDEX_BLOCKS;
@@ -14,6 +15,7 @@ use crate::buffers::Asker;
 use crate::instance::{ProposalOrigin, Replica};
 use crate::notice::ReplicaMode;
 use crate::queues::item::QueueItem;
+use crate::queues::packed::SessionQueue;
 use crate::queues::queue::Queue;
 use crate::queues::walk::QueueOwner;
 use crate::request::{DeclaredRequest, Extension};
@@ -49,16 +51,30 @@ impl Replica {
         let answer = match (query, asker) {
             (Query::Change(change), Asker::Own(query)) if self.has_log() => {
                 let mut request = Vec::new();
-                if let Some(change) = codec::take(&mut &change[..]) {
-                    Extension::Declared(DeclaredRequest::Change(change)).encode_into(&mut request);
+                if let Some((change, condition)) = codec::take(&mut &change[..]) {
+                    Extension::Declared(DeclaredRequest::Change(change, condition)).encode_into(&mut request);
                 }
                 return self.group.propose(ProposalOrigin::Declared(query), request);
             }
             (Query::Change(_), _) => None,
             (Query::Survey(Audience::Keeper), _) if !leads => None,
+            (Query::SurveyOf(_), Asker::Own(number)) if self.is_guest() => {
+                return self.forward_declared_query(number, Query::Survey(Audience::Operator), now);
+            }
             (query, Asker::Own(number)) if self.is_guest() => return self.forward_declared_query(number, query, now),
             _ if !is_usable => None,
-            (Query::Survey(_), _) => Some(Answer::Survey(self.sessions().survey())),
+            (Query::Survey(audience), _) => {
+                let all = self.sessions().declared.by_slot.iter().map(|(slot, own)| (*slot, own));
+                self.survey(self.sessions().statuses(all, audience == Audience::Operator), now)
+            }
+            (Query::SurveyOf(ids), _) => {
+                let named = ids.iter().filter_map(|id| self.sessions().find_declared(id));
+                self.survey(self.sessions().statuses(named, true), now)
+            }
+            (Query::Excess(id, terms), _) => {
+                let (sessions, found) = (self.sessions(), self.sessions().find_declared(&id));
+                Some(Answer::Count(found.map_or(0, |(slot, own)| sessions.excess(slot, own, terms, now.unix))))
+            }
             (Query::Read(id, Wanted::Next(from, count)), _) => {
                 self.consumers.needs_turn = true;
                 return self.consumers.declared.waiting.push((asker, id, (from, count), now.at + POLL_MS));
@@ -66,6 +82,11 @@ impl Replica {
             (Query::Read(id, wanted), _) => return self.read_declared(asker, id, &wanted),
         };
         self.answer_declared(asker, answer);
+    }
+
+    fn survey(&self, all: Vec<Status>, now: Now) -> Option<Answer> {
+        let is_stale = self.mode != ReplicaMode::Ready || self.group.leader(now).is_none();
+        Some(Answer::Survey(Survey { takes_declarations: true, all, is_stale }))
     }
 
     fn answer_declared(&mut self, asker: Asker, answer: Option<Answer>) {
@@ -158,9 +179,33 @@ fn take_some(mut all: impl Iterator<Item = QueueItem>, messages_max: usize) -> (
 }
 
 impl Sessions {
-    pub fn survey(&self) -> Survey {
-        let all = self.declared.by_slot.iter().map(|(slot, own)| self.status(*slot, own));
-        Survey { takes_declarations: true, all: all.collect() }
+    /// With `finds_all_jobs`, one pass over all sessions also finds the jobs of absent workers, and of those that have unsubscribed.
+    pub(crate) fn statuses<'a>(
+        &self,
+        of: impl IntoIterator<Item = (u32, &'a Declared)>,
+        finds_all_jobs: bool,
+    ) -> Vec<Status> {
+        let mut all = Vec::from_iter(of.into_iter().map(|(slot, own)| self.status(slot, own)));
+        let mut jobs = None;
+        for status in all.iter_mut().filter(|it| finds_all_jobs && it.declaration.kind() == Kind::Queue) {
+            let jobs = jobs.get_or_insert_with(|| self.count_shared_in_flight());
+            status.working = jobs.get(&group_tag(&status.declaration.subscription())).copied().unwrap_or(0);
+        }
+        all
+    }
+
+    /// Counts the unacknowledged messages by the tag of their shared group. A job is never in a backlog, and a packed queue has no window.
+    fn count_shared_in_flight(&self) -> BTreeMap<u32, u64> {
+        let mut counts = BTreeMap::new();
+        for (_, session) in self.table.iter() {
+            if let SessionQueue::Open(queue) = &session.queue
+                && queue.shared_group_count() > 0
+            {
+                let shared = queue.window.iter().filter(|item| item.group != 0 && item.stored.is_some());
+                shared.for_each(|item| *counts.entry(item.group).or_default() += 1);
+            }
+        }
+        counts
     }
 
     fn status(&self, slot: u32, Declared { declaration, extent, .. }: &Declared) -> Status {

@@ -4,8 +4,8 @@ use consensus::codec::Raw;
 use consensus::{JournaledBytes, NodeKey};
 use model::Options;
 use model::ending::NEVER;
-use streams::declaration::{Declaration, Kind, home_of};
-use streams::log::{Change, Extent, Failure, History};
+use streams::declaration::{Declaration, Kind, Terms, home_of};
+use streams::log::{Change, Condition, Expected, Extent, Failure, History};
 
 use super::Sessions;
 use super::queues::QueueFill;
@@ -22,7 +22,10 @@ impl Sessions {
         proposal: JournaledBytes<'_>,
     ) {
         match request {
-            DeclaredRequest::Change(change) => self.apply_change(from, change, proposal),
+            DeclaredRequest::Change(change, condition) if self.has_version_6() && !self.holds(condition, &change) => {
+                self.work.needs_new_version = true
+            }
+            DeclaredRequest::Change(change, _) => self.apply_change(from, change, proposal),
             DeclaredRequest::Abandoned(handle, sent) => {
                 self.attached_slot(from, handle)
                     .inspect(|slot| self.fail_oldest_job(*slot, sent, Failure::Disconnected));
@@ -39,6 +42,36 @@ impl Sessions {
                     .inspect(|slot| self.advance_reader(*slot, cursor, &messages, proposal));
             }
         }
+    }
+
+    fn holds(&mut self, Condition { expects, keeps_data }: Condition, change: &Change<'_>) -> bool {
+        let (present, terms) = match change {
+            Change::Declare(new) => (self.find_declared(&new.id()), Some(new.terms)),
+            Change::Delete(id, _) => (self.find_declared(id), None),
+            Change::Seal { .. } | Change::Index { .. } | Change::Trim(_) | Change::Letters { .. } => return true,
+        };
+        let is_expected = match expects {
+            Expected::Any => true,
+            Expected::Absent => {
+                let has_taken_group =
+                    |it: &Declaration| it.kind() == Kind::Queue && self.declared.queue(&it.subscription()).is_some();
+                present.is_none() && !matches!(change, Change::Declare(new) if has_taken_group(new))
+            }
+            Expected::ChangedAt(at) => present.is_some_and(|(_, own)| own.declaration.changed_at == at),
+        };
+        let (lost, steps) = match (present.filter(|_| keeps_data), terms) {
+            (Some((slot, own)), None) => {
+                let searched = if own.declaration.kind() == Kind::Queue { self.table.len() as u64 } else { 0 };
+                (self.statuses([(slot, own)], true).iter().map(|it| it.count()).sum(), searched)
+            }
+            (Some((slot, own)), Some(Terms::Stream(terms))) => {
+                (self.excess(slot, own, terms, self.at.unix), own.extent.items.count)
+            }
+            // A queue beyond its limits refuses new jobs, and keeps those that it has.
+            (Some(_), Some(Terms::Queue(_))) | (None, _) => (0, 0),
+        };
+        self.spend_budget(steps / 8);
+        is_expected && lost == 0
     }
 
     fn apply_change(&mut self, from: NodeKey, change: Change<'_>, proposal: JournaledBytes<'_>) {

@@ -5,7 +5,7 @@ use consensus::{Blob, JournaledBytes};
 use model::DropReason;
 use mqtt::message::EncodedMessage;
 use streams::cursor::Cursor;
-use streams::declaration::Terms;
+use streams::declaration::{StreamTerms, Terms};
 use streams::log::{Extent, Form, ItemId};
 
 use super::Sessions;
@@ -95,6 +95,28 @@ impl Sessions {
         self.update_session(slot, |session| session.facts = own.encode());
         self.work.needs_new_version |= terms.max_bytes == config::AUTO_BYTES && own.extent.messages < before;
         before - own.extent.messages
+    }
+
+    /// Counts the messages that a stream would drop because of new terms, at this time in milliseconds since 1970. The head counts with
+    /// its size before compression.
+    pub(crate) fn excess(&self, slot: u32, own: &Declared, new: StreamTerms, unix: u64) -> u64 {
+        let Terms::Stream(old) = own.declaration.terms else { return 0 };
+        let age = |it: StreamTerms| if it.max_age_secs == 0 { u64::MAX } else { u64::from(it.max_age_secs) * 1_000 };
+        let size = |it: StreamTerms| if it.refuses { u64::MAX } else { self.counters.room.resolve(it.max_bytes) };
+        let lowered = |limit: &dyn Fn(StreamTerms) -> u64| if limit(new) < limit(old) { limit(new) } else { u64::MAX };
+        let (age_max, bytes_max, queue) = (lowered(&age), lowered(&size), self.table[slot].queue());
+        let (mut bytes, mut messages) = (queue.bytes(), 0);
+        for item in queue.iter_from_position(0) {
+            if bytes <= bytes_max && (item.position / 1_000).saturating_add(age_max) > unix {
+                break;
+            }
+            bytes = bytes.saturating_sub(item.bytes());
+            messages += match item.form() {
+                Form::Block(count) => count.into(),
+                form => u64::from(form == Form::Message),
+            };
+        }
+        messages
     }
 
     pub(super) fn shorten_stream(&mut self, slot: u32, bytes_max: u64) {

@@ -90,7 +90,7 @@ pub(super) fn declarations() -> Records {
         [("all", "s/#", stream(0)), ("short", "s/0/#", stream(SHORT_AGE_SECS)), ("jobs", "j/#", Terms::Queue(queue))];
     let record = |(name, filter, terms): (&str, &str, Terms)| {
         let declaration = Declaration { name: name.into(), filter: filter.into(), terms, created_at: 1, changed_at: 1 };
-        (declaration.id(), Record { declaration: Some(declaration), deleted_at: 0 })
+        (declaration.id(), Record { declaration: Some(declaration), ..Record::default() })
     };
     Arc::new(all.into_iter().map(record).collect())
 }
