@@ -62,6 +62,7 @@ mod live;
 mod load_history;
 mod login_key;
 mod logins_of_4_4;
+mod long_names;
 mod measured;
 mod membership;
 mod messages;

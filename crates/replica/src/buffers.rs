@@ -302,7 +302,7 @@ impl Replica {
                 id_hash: stable_hash(session.id.as_bytes()),
                 count: queue.len(),
                 bytes: queue.bytes(),
-                first: (session.kind == Kind::DeadLetters).then(|| Some(queue.iter(0).next()?.record_id())).flatten(),
+                first: (session.kind() == Kind::DeadLetters).then(|| Some(queue.iter(0).next()?.record_id())).flatten(),
                 has_inherited: Lease::from_session(session).has_inherited(session),
             }
         });

@@ -11,7 +11,6 @@ use consensus::{AddressMap, Blob, LiveBlobSet};
 use serde::{Deserialize, Serialize};
 
 use crate::division::DivisionProgress;
-use crate::kind::Kind;
 use crate::queues::backlog::ItemDeltaCodec;
 use crate::queues::item::{JournalMessage, QueueItem};
 use crate::queues::pace::DeliveryRate;
@@ -257,7 +256,6 @@ impl ImageLoader {
             self.sessions.division.restore_attachment(attachment, slot);
         }
         let mut session = session.into_owned();
-        session.kind = Kind::of(&session.id);
         let queue = session.queue_mut();
         (queue.next, queue.handed) = (next, handed);
         self.sessions.insert(slot, session);

@@ -114,7 +114,7 @@ impl Sessions {
                 remainder.relays.insert(other, (session.queue().backlog.clone(), AppliedMarks::decode(&session.facts)));
                 continue;
             }
-            let usage = (was_used_since_fork(session, fork) && session.kind == Kind::Client).then(|| UseSinceFork {
+            let usage = (was_used_since_fork(session, fork) && session.kind() == Kind::Client).then(|| UseSinceFork {
                 created_at: session.created_at,
                 only_on: (!session.has_been_attached_since(fork.index)).then_some(session.node),
             });
@@ -151,7 +151,7 @@ impl Sessions {
     /// The subgroup that imports a session. A buffer stays in its subgroup.
     fn subgroup_for_import(&self, session: &Session) -> SessionGroup {
         let home = || SessionGroup::subgroup_for(session.id.as_bytes());
-        match session.kind {
+        match session.kind() {
             Kind::Client | Kind::Stream => home(),
             Kind::Queue if !self.group.is_subgroup() => home(),
             Kind::Queue | Kind::Buffer | Kind::DeadLetters | Kind::Relay => self.group.max(SessionGroup::FIRST),
@@ -162,7 +162,7 @@ impl Sessions {
     /// machine version.
     pub(crate) fn import_subscriptions(&self, fork: Fork) -> Vec<Vec<u8>> {
         let mut proposals = VecDeque::new();
-        let is_wanted = |session: &Session| was_used_since_fork(session, fork) && session.kind != Kind::Relay;
+        let is_wanted = |session: &Session| was_used_since_fork(session, fork) && session.kind() != Kind::Relay;
         for (_, session) in self.table.iter().filter(|(_, session)| is_wanted(session)) {
             encode_session_import(next_proposal(&mut proposals), session, fork, self.at);
         }
@@ -273,7 +273,7 @@ fn encode_session_import(out: &mut Vec<u8>, session: &Session, fork: Fork, at: E
             .encode_into(out);
     }
     // A buffer stores its lease in `facts`. The lease is not imported, as it is valid only in its own Raft history.
-    let facts = Raw(if session.kind == Kind::Client { &session.facts } else { &[] });
+    let facts = Raw(if session.kind() == Kind::Client { &session.facts } else { &[] });
     let terms = SessionParameters { id: &session.id, rules: session.rules, facts };
     // Import the will only if its connection began after the fork. The other Raft history already has any older will.
     let mut will = session.will.as_deref().filter(|_| session.attached_in > fork.index).cloned();

@@ -1,14 +1,8 @@
 //! The kinds of replicated sessions. Only that of a client has connections; the others use the queue of a session as their storage.
 
-use streams::declaration::{self, split_id};
-
-use crate::records::DEAD_LETTERS;
-use crate::relays::formats::target_of;
-
-/// The purpose of a session. It follows from the id, and is not stored.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The purpose of a session. It follows from the id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    #[default]
     Client,
     /// The waiting records of a sink.
     Buffer,
@@ -22,18 +16,16 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// No client id has U+0000. [MQTT-1.5.4-2]
+    /// No client id has U+0000 [MQTT-1.5.4-2]. Each other id has that, and then a word whose first letter tells the kind.
     #[inline]
     pub fn of(id: &str) -> Kind {
-        if !id.starts_with('\0') {
-            return Kind::Client;
-        }
-        match split_id(id) {
-            Some((declaration::Kind::Stream, _)) => Kind::Stream,
-            Some((declaration::Kind::Queue, _)) => Kind::Queue,
-            None if target_of(id).is_some() => Kind::Relay,
-            None if id.starts_with(DEAD_LETTERS) => Kind::DeadLetters,
-            None => Kind::Buffer,
+        match id.as_bytes() {
+            [0, b's', ..] => Kind::Stream,
+            [0, b'q', ..] => Kind::Queue,
+            [0, b'r', ..] => Kind::Relay,
+            [0, b'd', ..] => Kind::DeadLetters,
+            [0, ..] => Kind::Buffer,
+            _ => Kind::Client,
         }
     }
 
@@ -57,6 +49,7 @@ impl Kind {
 #[cfg(test)]
 mod tests {
     use model::SessionGroup;
+    use streams::declaration;
 
     use super::*;
     use crate::records::Buffer;

@@ -26,9 +26,6 @@ use crate::unreleased::AwaitingRel;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Session {
     pub id: Box<str>,
-    /// Set when the session is made or loaded.
-    #[serde(skip)]
-    pub kind: Kind,
     pub rules: SessionRules,
     pub facts: Box<[u8]>,
     /// The creation time in milliseconds since 1970.
@@ -102,7 +99,6 @@ impl Session {
     pub fn new(node: NodeKey, terms: SessionParameters<'_>, how: DetachReason, position: EntryInfo) -> Session {
         Session {
             id: terms.id.into(),
-            kind: Kind::of(terms.id),
             rules: terms.rules,
             facts: terms.facts.0.into(),
             created_at: position.unix,
@@ -115,6 +111,12 @@ impl Session {
             dropped: 0,
             queue: SessionQueue::default(),
         }
+    }
+
+    /// A field would make each session 8 bytes larger, and a page would have one session less.
+    #[inline]
+    pub fn kind(&self) -> Kind {
+        Kind::of(&self.id)
     }
 
     /// The markers of the subscriptions that operators have assigned.
@@ -133,7 +135,7 @@ impl Session {
 
     /// True if the session belongs to an offline client: it is not attached, and not still in a node's memory.
     pub fn is_offline_client(&self) -> bool {
-        !self.is_attached() && !self.is_still_in_node_memory() && self.kind == Kind::Client
+        !self.is_attached() && !self.is_still_in_node_memory() && self.kind() == Kind::Client
     }
 
     /// True if a connection may have changed the session after the Raft log entry with this index.
@@ -155,7 +157,7 @@ impl Session {
     /// Frees the memory that the queue of a session without a connection does not need.
     pub fn shrink_queue(&mut self) {
         self.queue_mut().shrink();
-        if self.kind == Kind::Client {
+        if self.kind() == Kind::Client {
             self.queue.pack();
         }
     }

@@ -425,7 +425,7 @@ impl Sessions {
         for subscription in &session.subscriptions {
             self.filters.update_subscription(self.group, Some((was, subscription)), Some((is, subscription)));
         }
-        self.audience.has_presence_changed |= session.kind == Kind::Client;
+        self.audience.has_presence_changed |= session.kind() == Kind::Client;
         self.work.effort += 64 * (1 + session.subscriptions.len() as u64);
         self.spend_budget(UPDATE_STEPS);
         self.add_to_indexes(slot);
@@ -439,7 +439,7 @@ impl Sessions {
             self.attached.insert((session.node, slot));
             return;
         }
-        if session.kind != Kind::Client {
+        if session.kind() != Kind::Client {
             self.buffers.insert(slot);
             self.declared.insert(slot, &session.facts);
             return;

@@ -10,7 +10,6 @@ use hashbrown::HashTable;
 use model::collections::shrink::remove_and_shrink;
 
 use crate::id_filter::IdFilterWriter;
-use crate::kind::Kind;
 use crate::session::Session;
 
 /// Sessions per page. With its two reference counts a page just fits into 5 KiB, which is a size class of the allocator.
@@ -112,7 +111,6 @@ impl SessionTable {
 
     pub fn insert(&mut self, slot: u32, session: Session) {
         debug_assert!(self.pages.get(slot).is_none(), "a new session gets a free slot");
-        debug_assert!(session.kind == Kind::of(&session.id), "a session has the kind of its id");
         self.free.remove(&slot);
         self.free.extend(self.used..slot);
         self.used = self.used.max(slot + 1);

@@ -68,7 +68,24 @@ fn a_reader_starts_anywhere_and_passes_from_history_to_live_messages() {
     let (position, mut late) = (user_property(&last, "ts").unwrap(), nodes[1].client("late"));
     late.subscribe_code("$stream/meters", 1, vec![(prop::USER, prop::pair("stream-offset", &position))]);
     assert_eq!(numbers(&mut late, 1), [3_006]);
-    for filter in ["$stream/other", "$stream/meters@soon", "$stream/meters@-2/dev/#"] {
+    for (start, first) in [
+        ("-1h30m", 3_001),
+        ("2020-01-31", 3_001),
+        ("2020-01-31T12:00:00.5Z", 3_001),
+        (&format!("{position}000"), 3_006),
+    ] {
+        assert_eq!(
+            numbers(nodes[1].client(start).subscribe(&format!("$stream/meters@{start}/dev/2/#"), 1), 1),
+            [first]
+        );
+    }
+    for filter in [
+        "$stream/other",
+        "$stream/meters@soon",
+        "$stream/meters@-2/dev/#",
+        "$stream/meters@20300131",
+        "$stream/meters@-6M",
+    ] {
         assert_eq!(late.subscribe_code(filter, 1, vec![]), BAD_FILTER, "{filter}");
     }
     assert_eq!(old.subscribe_code("$stream/other", 1, vec![]), 0x80);
@@ -153,6 +170,20 @@ fn without_limits_a_stream_and_a_queue_get_their_part_of_the_disk() {
         let status = platform(&nodes[0], "GET /api/v4/durable_sessions", "").to_string();
         status.matches(&format!("\"bytes_max\":{room}")).count() >= 3
     });
+}
+
+#[test]
+fn a_start_in_seconds_or_milliseconds_skips_the_older_messages() {
+    let nodes = with_stream(1, "");
+    let seconds = || ::platform::Clock::epoch().0 / 1_000;
+    send_numbers(&nodes[0], "dev/1", 1..=2);
+    let start = seconds() + 1;
+    until("the next second begins", || seconds() >= start);
+    send_numbers(&nodes[0], "dev/1", 3..=3);
+    for start in [start, start * 1_000, start * 1_000_000_000] {
+        assert_eq!(numbers(nodes[0].client("reader").subscribe(&format!("$stream/meters@{start}"), 1), 1), [3]);
+        assert_eq!(ctl(&nodes[0], &format!("streams read meters --from {start}")).ok().lines().count(), 1);
+    }
 }
 
 #[test]
@@ -278,7 +309,7 @@ fn an_operator_prints_and_saves_the_history() {
     assert!(printed.ok().contains("  dev/2  a") && !printed.out.contains('\x1b') && printed.out.lines().count() == 1);
     assert_eq!(ctl(&nodes[0], "streams read meters --limit 7").ok().lines().count(), 7);
     assert_eq!(ctl(&nodes[0], "streams read meters --until -1h").out, "");
-    ctl(&nodes[0], "streams read meters --from yesterday").has("must be an age").fails();
+    ctl(&nodes[0], "streams read meters --from yesterday").has("is no time").fails();
     let file = nodes[0].root.join("saved.jsonl");
     let save = format!("streams read meters --save {}", file.display());
     ctl(&nodes[0], &save).has("Saved 6001 messages").ok();
@@ -308,7 +339,7 @@ fn files_and_exports_declare_streams_and_queues() {
     ctl(&other[0], "streams update meters --max-age 0").ok();
     import().has("other limits").has("stream meters").ok();
     assert_eq!(state(&other[0])["max_age"], "0");
-    ctl(&other[0], "streams read meters --from 1799137000").has("microseconds").fails();
+    ctl(&other[0], "streams read meters --from 20990101").has("Write a date as").fails();
 
     apply(&nodes[0], "set", queue, &["--prune"]).has("--yes").fails();
     assert_eq!(state(&nodes[0])["messages"], 3);

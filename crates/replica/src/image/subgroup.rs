@@ -91,7 +91,7 @@ impl FinalState {
 /// subgroups, but only the first one has its records.
 fn session_in_subgroup(session: &Session, subgroup: SessionGroup) -> Option<Session> {
     let is_home = || SessionGroup::subgroup_for(session.id.as_bytes()) == subgroup;
-    match session.kind {
+    match session.kind() {
         Kind::Client | Kind::Stream => is_home().then(|| session.clone()),
         Kind::Queue if is_home() => Some(session.clone()),
         Kind::Queue => {

@@ -79,7 +79,7 @@ pub(crate) fn facts_in_subgroup(session: &Session, subgroup: SessionGroup) -> Op
 
 impl Sessions {
     pub(crate) fn find_buffer(&self, id: &str) -> Option<u32> {
-        self.table.find(id).filter(|slot| self.table[*slot].kind.is_of_sink())
+        self.table.find(id).filter(|slot| self.table[*slot].kind().is_of_sink())
     }
 
     /// Queues a record, together with the records for the same buffer that directly follow it.

@@ -25,7 +25,7 @@ impl Sessions {
 
     /// The ids of all sessions of clients.
     pub fn client_ids(&self) -> impl Iterator<Item = &str> {
-        self.table.iter().filter(|(_, session)| session.kind == Kind::Client).map(|(_, session)| &*session.id)
+        self.table.iter().filter(|(_, session)| session.kind() == Kind::Client).map(|(_, session)| &*session.id)
     }
 
     /// True if no client has left anything in this state, or has ever been attached to it.

@@ -142,7 +142,7 @@ impl Sessions {
             let session = &self.table[member.session()];
             let qos = delivery_options(*member, session, stored).qos;
             (qos > 0 || session.rules.keeps_qos0)
-                && session.kind == Kind::Client
+                && session.kind() == Kind::Client
                 && !self.is_member_queue_full(*member)
                 && !message.is_some_and(|it| self.denies_absent_reader(member.session(), it.view().topic, qos))
         })
@@ -232,7 +232,7 @@ impl Sessions {
 
     pub(super) fn leave_work_to_last_member(&mut self, key: &str, id: &str, options: u32) {
         let has_none = !self.filters.groups.contains_key(key);
-        if let Some(slot) = self.table.find(id).filter(|slot| has_none && self.table[*slot].kind == Kind::Client) {
+        if let Some(slot) = self.table.find(id).filter(|slot| has_none && self.table[*slot].kind() == Kind::Client) {
             self.take_work_queue(key)
                 .iter(0)
                 .for_each(|item| self.assign_to_member(key, Target::new(slot, options), item));

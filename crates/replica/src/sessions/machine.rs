@@ -55,7 +55,7 @@ impl Sessions {
                 let is_absent = |slot: &u32| !self.table[*slot].is_attached() && self.table[*slot].attached_in <= seen;
                 match (self.table.find(id).filter(is_absent), change) {
                     (Some(slot), SessionUpdate::Retained { message, options, since: u64::MAX })
-                        if self.table[slot].kind.is_of_sink() =>
+                        if self.table[slot].kind().is_of_sink() =>
                     {
                         self.append_records(slot, message, options, others)
                     }

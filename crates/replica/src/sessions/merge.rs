@@ -40,9 +40,8 @@ impl Sessions {
         let (known, has_past) = (self.table.find(terms.id), imported.past.is_some());
         let seen = imported.client_activity(known.map(|slot| &self.table[slot]));
         let Session {
-            // The client id is the same in both sessions, and so is the kind.
+            // The client id is the same in both sessions.
             id: _,
-            kind: _,
             // These four fields are taken from whichever of the two merged sessions expires later.
             rules: _,
             facts: _,
@@ -84,7 +83,7 @@ impl Sessions {
         {
             self.detach_merged_session(slot, will);
         }
-        if known.is_none() && !has_will && has_past && self.table[slot].kind == Kind::Client {
+        if known.is_none() && !has_will && has_past && self.table[slot].kind() == Kind::Client {
             self.update_session(slot, |session| session.presence = presence);
         }
     }
@@ -125,7 +124,7 @@ impl Sessions {
                 .expires_at(own.rules)
                 .is_some_and(|own| presence.expires_at(terms.rules).is_none_or(|it| it > own)),
         };
-        if !ends_later || own.kind != Kind::Client {
+        if !ends_later || own.kind() != Kind::Client {
             return;
         }
         let limits = self.update_session(slot, |session| {

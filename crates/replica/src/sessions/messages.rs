@@ -391,7 +391,7 @@ impl Sessions {
         if is_wanted && self.denies_absent_reader(target.session(), view.topic, options.qos) {
             self.denied += u64::from(self.at.is_author) * messages.len() as u64;
         } else if is_wanted {
-            if !self.declared.by_slot.is_empty() && self.table[target.session()].kind.is_declared() {
+            if !self.declared.by_slot.is_empty() && self.table[target.session()].kind().is_declared() {
                 self.date_next_item(target.session());
             }
             let like = QueueItem { options: options.pack(), affinity, ..QueueItem::default() };

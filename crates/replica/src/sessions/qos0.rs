@@ -43,7 +43,7 @@ impl Sessions {
     /// Earlier releases keep or lose the field by chance, so each change of the version clears it.
     pub(super) fn forget_all_qos0_since(&mut self) {
         let all =
-            self.table.iter().filter(|(_, session)| session.kind == Kind::Client && session.qos0_since().is_some());
+            self.table.iter().filter(|(_, session)| session.kind() == Kind::Client && session.qos0_since().is_some());
         Vec::from_iter(all.map(|(slot, _)| slot)).into_iter().for_each(|slot| self.forget_qos0_since(slot));
     }
 

@@ -173,7 +173,7 @@ impl Sessions {
         let (after, is_dense) = (QueueFill::from_queue(queue, room), 4 * queue.window.len() > queue.window.capacity());
         // A sink buffer's window grows and shrinks with each finished batch. Shrinking it to the exact size would copy it
         // twice each time.
-        if flow == FlowControl::Stopped && !(is_dense && session.kind != Kind::Client) {
+        if flow == FlowControl::Stopped && !(is_dense && session.kind() != Kind::Client) {
             session.shrink_queue();
         }
         session.dropped = session.dropped.saturating_add(dropped as u32);
@@ -235,7 +235,7 @@ impl Sessions {
     }
 
     pub(super) fn shorten_session_queue(&mut self, slot: u32, most: BacklogSize) {
-        if self.table.pages.get(slot).is_none_or(|session| session.kind != Kind::Client) {
+        if self.table.pages.get(slot).is_none_or(|session| session.kind() != Kind::Client) {
             return;
         }
         self.cut_queue(&QueueOwner::Session(slot), DropReason::Shortened, |editor, report| {

@@ -52,7 +52,7 @@ impl Sessions {
             .table
             .iter()
             .filter(|(_, session)| session.queue().len() > 0 || session.is_attached())
-            .filter(|(_, session)| session.kind != Kind::Relay)
+            .filter(|(_, session)| session.kind() != Kind::Relay)
             .map(|(slot, _)| slot)
             .collect();
         if self.supports_extensions() {

@@ -292,7 +292,7 @@ impl TrimRound {
         };
         let session = owner.slot().map(|slot| &sessions.table[slot]);
         // The queue of a shared group has the messages of clients too.
-        let kind = session.map_or(Kind::Client, |session| session.kind);
+        let kind = session.map_or(Kind::Client, |session| session.kind());
         let (size, is_memory) =
             (backlog_usage(&queue.backlog, self.need.shortage), matches!(self.need.shortage, Shortage::Memory(_)));
         // QoS 0 messages are dropped in any case. Their size is estimated from the mean message size.

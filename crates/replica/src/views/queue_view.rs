@@ -74,7 +74,7 @@ impl Replica {
             QueueName::Shared(key) => Some(sessions.work_queues.get(&**key).map(Cow::Borrowed).unwrap_or_default()),
             QueueName::Queued(id) | QueueName::Inflight(id) => {
                 let session = &sessions.table[sessions.table.find(id)?];
-                (session.kind == Kind::Client && !session.is_still_in_node_memory()).then(|| session.queue())
+                (session.kind() == Kind::Client && !session.is_still_in_node_memory()).then(|| session.queue())
             }
         }
     }
