@@ -31,6 +31,12 @@ impl RecordSnapshot {
         self.0.iter().map(|(key, value)| (&**key, &**value))
     }
 
+    /// Returns the keys that begin with `prefix`, in order, with their values.
+    pub fn with_prefix(&self, prefix: &[u8]) -> &[(Bytes, Bytes)] {
+        let rest = &self.0[self.0.partition_point(|(key, _)| **key < *prefix)..];
+        &rest[..rest.partition_point(|(key, _)| key.starts_with(prefix))]
+    }
+
     /// Gives each record the value that it has in another snapshot, if it is there.
     pub fn prefer(&mut self, other: &RecordSnapshot) {
         for (key, value) in &mut self.0 {
@@ -47,8 +53,14 @@ impl RecordSnapshot {
     }
 
     pub fn records(&self, kind: RecordKind) -> RecordMap {
-        let id_in = |key| split_key(key).filter(|(word, _)| *word == kind.0).map(|(_, id)| id);
-        Arc::new(self.0.iter().filter_map(|(key, value)| Some((id_in(key)?.into(), value.clone()))).collect())
+        let all = self.with_prefix(&kind.key("")).iter();
+        Arc::new(all.filter_map(|(key, value)| Some((split_key(key)?.1.into(), value.clone()))).collect())
+    }
+}
+
+impl From<BTreeMap<Vec<u8>, Vec<u8>>> for RecordSnapshot {
+    fn from(records: BTreeMap<Vec<u8>, Vec<u8>>) -> RecordSnapshot {
+        RecordSnapshot(records.into_iter().map(|(key, value)| (key.into(), value.into())).collect())
     }
 }
 
@@ -201,7 +213,10 @@ impl RecordStore {
     /// Returns the records of operators as they are now.
     pub(crate) fn snapshot(&self) -> RecordSnapshot {
         let live = self.operator_records().filter_map(|(key, (_, value))| Some((key.clone(), value.clone()?)));
-        RecordSnapshot(live.collect())
+        // A list that grows would need twice its size for a moment.
+        let mut all = Vec::with_capacity(self.records.len());
+        all.extend(live);
+        RecordSnapshot(all)
     }
 
     /// Returns all records except those that belong to sessions, and the digests of passwords.
