@@ -68,11 +68,6 @@ pub fn read_seconds(text: &str) -> Result<u64, String> {
     read_time(text).map(|micros| micros / 1_000_000)
 }
 
-/// Like [`read_seconds`], without the cause of a refusal.
-pub fn parse_rfc3339(text: &str) -> Option<u64> {
-    read_seconds(text).ok()
-}
-
 /// Formats milliseconds since 1970 as local time without leading zeros, as 4.4 does for exports: `2020-3-24 8:1:5`.
 pub fn unpadded_local_time(ms: u64) -> String {
     let tm = to_local(libc::time_t::try_from(ms / 1000).unwrap_or(libc::time_t::MAX));

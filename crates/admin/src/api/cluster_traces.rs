@@ -17,7 +17,7 @@ use management::refusal::run_blocking;
 use management::traces::files::{cluster_traces, file_name, flat_name, now_secs, trace_dir, update_trace_files};
 use management::traces::{ClusterTrace, TRACES};
 use mqtt::tenant;
-use platform::format::{parse_rfc3339, rfc3339};
+use platform::format::{read_seconds, rfc3339};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -274,7 +274,7 @@ fn parse_new_trace(fields: &NewTrace, now: u64) -> Result<(String, ClusterTrace)
     }
     let time = |value: &Value| match value {
         Value::Null => Ok(None),
-        value => match value.as_str().and_then(parse_rfc3339) {
+        value => match value.as_str().and_then(|text| read_seconds(text).ok()) {
             Some(seconds) => Ok(Some(seconds)),
             None => Err(incorrect_params(format!("The rfc3339 specification not satisfied: {value}"))),
         },

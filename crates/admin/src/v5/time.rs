@@ -1,7 +1,7 @@
 //! Times of `/api/v5`: RFC 3339 in the time zone of the node.
 
-use platform::format::parse_rfc3339;
 pub(crate) use platform::format::rfc3339;
+use platform::format::{read_seconds, read_time};
 use serde_json::Value;
 
 use super::error::{Error, Result};
@@ -23,7 +23,7 @@ pub(crate) fn parse_seconds(name: &str, time: &Value) -> Result<Option<u64>> {
     let seconds = match time {
         Value::Null => return Ok(None),
         Value::String(text) if text == "infinity" => return Ok(None),
-        Value::String(text) => text.parse().ok().or_else(|| parse_rfc3339(text)),
+        Value::String(text) => text.parse().ok().or_else(|| read_seconds(text).ok()),
         other => other.as_u64(),
     };
     seconds.map(Some).ok_or_else(|| Error::bad_request(format!("{name} must be RFC 3339 or seconds since 1970")))
@@ -31,14 +31,8 @@ pub(crate) fn parse_seconds(name: &str, time: &Value) -> Result<Option<u64>> {
 
 /// Reads RFC 3339 or milliseconds since 1970.
 pub(super) fn parse_ms(name: &str, text: &str) -> Result<u64> {
-    // The plus sign of an offset arrives as a blank if the client has not encoded it.
-    let of_date = || {
-        let digits = text.split_once('.').map_or("", |(_, rest)| rest).chars().take_while(char::is_ascii_digit);
-        let ms: u64 = digits.chain("000".chars()).take(3).collect::<String>().parse().ok()?;
-        Some(parse_rfc3339(&text.replace(' ', "+"))? * 1_000 + ms)
-    };
     let wrong = || Error::bad_request(format!("{name} must be RFC 3339 or milliseconds since 1970"));
-    text.parse().ok().or_else(of_date).ok_or_else(wrong)
+    text.parse().ok().or_else(|| Some(read_time(text).ok()? / 1_000)).ok_or_else(wrong)
 }
 
 #[cfg(test)]

@@ -274,7 +274,7 @@ fn read_scalar(name: &str, kind: &str, text: &str, schema: &Value) -> Result<Val
             )
         }
         "integer" if TIMES.contains(&name) => {
-            let seconds = number.or_else(|| platform::format::parse_rfc3339(text));
+            let seconds = number.or_else(|| platform::format::read_seconds(text).ok());
             (seconds.map(Value::from), "seconds since 1970, or a time such as 2030-01-31T12:00:00Z")
         }
         "integer" if name.contains("byte") => {
