@@ -1,6 +1,6 @@
 /** Requests to the HTTP API of the node. */
 
-import { note } from "./parts/dialog.js";
+import { askConsent, note } from "./parts/dialog.js";
 import { translated } from "./reported.js";
 import { store } from "./store.js";
 import { t } from "./words.js";
@@ -51,7 +51,8 @@ export class ApiError extends Error {
 }
 
 /**
- * Sends a request. Path parameters have to be encoded: see `segment`.
+ * Sends a request. Path parameters have to be encoded: see `segment`. If the request would delete waiting data, the operator is
+ * asked first. So a page sets the parameter `yes` only if it has shown the number itself.
  * @param {string} method
  * @param {string} path Without `/api/v4/`.
  * @param {{ query?: Record<string, string | number | boolean | undefined>, body?: unknown, signal?: AbortSignal, hasCode?: boolean,
@@ -90,6 +91,10 @@ export async function request(method, path, { query = {}, body, signal, hasCode 
   if (method !== "GET" && STORED_ACCESS.test(path))
     for (const text of json.warnings ?? []) note(translated(text), { isError: true });
   if (json.code === 0 || (!hasCode && !json.message)) return json;
+  if (Array.isArray(json.needs_yes) && !query.yes) {
+    if (!(await askConsent(json.needs_yes.map(translated)))) throw new ApiError(t("Nothing has changed."), response.status);
+    return request(method, path, { query: { ...query, yes: true }, body, signal, hasCode, isExact });
+  }
   // Some refusals have a word as code, and no sentence.
   throw new ApiError(
     sentence(json.code === "unsupported_version" ? json.code : (json.cause ?? json.message ?? answer)),

@@ -49,7 +49,7 @@ await step("absent sessions are found, and ended after a count", async () => {
   await shows("2 sessions have ended.");
   assert.deepEqual((await get("clients?conn_state=disconnected&_gte_mqueue_len=1")).map((one) => one.clientid), ["stays"]);
   assert.ok(online.connected);
-  await send("DELETE", "clients/stays");
+  await send("DELETE", "clients/stays?yes=true");
   await send("DELETE", "clients/left-online");
 });
 

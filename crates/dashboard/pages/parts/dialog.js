@@ -15,17 +15,32 @@ import { t } from "../words.js";
 /**
  * A prompt. Its `action` runs while the dialog is open; its error is shown there, so that nothing that was typed is lost.
  * @typedef {{ title: string, text?: unknown, fields?: Field[], yes: string, isDanger?: boolean, onBack?: () => void,
- *   action?: (values: Record<string, string>, work: Work) => Promise<unknown> }} Prompt Without an action it only tells something.
+ *   onClose?: () => void, action?: (values: Record<string, string>, work: Work) => Promise<unknown> }} Prompt Without an action it only tells something.
  * @typedef {{ signal: AbortSignal, onProgress: (done: number, all: number) => void }} Work For a long action. Closing the dialog
  *   aborts `signal`. `all` is -1 if it is unknown.
  */
 
 const current = store(/** @type {Prompt | null} */ (null));
+/** The question of a node about a loss. It lies over the dialog that has sent the request. */
+const question = store(/** @type {Prompt | null} */ (null));
 const notes = store(/** @type {{ id: number, text: string, isError: boolean }[]} */ ([]));
 let lastNote = 0;
 
 /** Opens a dialog. @param {Prompt} asked */
 export const ask = (asked) => current.set(asked);
+
+/** Shows the data that a request would delete. Returns true if the operator consents. @param {string[]} losses @returns {Promise<boolean>} */
+export const askConsent = (losses) =>
+  new Promise((answer) =>
+    question.set({
+      title: t("Delete waiting data?"),
+      text: html`<ul>${losses.map((loss) => html`<li>${loss}</li>`)}</ul><p>${t("This cannot be undone.")}</p>`,
+      yes: t("Delete and continue"),
+      isDanger: true,
+      action: async () => answer(true),
+      onClose: () => answer(false),
+    }),
+  );
 
 /** Shows a short text for some seconds. @param {string} text @param {{ isError?: boolean }} [options] */
 export function note(text, { isError = false } = {}) {
@@ -87,41 +102,45 @@ export const Progress = ({ label, done, all }) => html`
 
 /** The place of the open dialog and of the notes. */
 export function Dialogs() {
-  const asked = useStore(current);
+  const [asked, loss] = [useStore(current), useStore(question)];
   return html`
-    ${asked && html`<${Dialog} key=${asked} asked=${asked} />`}
+    ${asked && html`<${Dialog} key=${asked} asked=${asked} place=${current} id="dialog-title" />`}
+    ${loss && html`<${Dialog} key=${loss} asked=${loss} place=${question} id="question-title" />`}
     <div class="notes" aria-live="polite">
       ${useStore(notes).map((one) => html`<p key=${one.id} class=${one.isError ? "bad" : ""}>${one.text}</p>`)}
     </div>
   `;
 }
 
-/** @param {{ asked: Prompt }} props */
-function Dialog({ asked }) {
+/** @param {{ asked: Prompt, place: typeof current, id: string }} props */
+function Dialog({ asked, place, id }) {
   const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
   const [state, setState] = useState({ isBusy: false, error: "" });
   const [progress, setProgress] = useState(/** @type {{ done: number, all: number } | null} */ (null));
   const [aborter] = useState(() => new AbortController());
   useLayoutEffect(() => {
     if (!dialog.current?.open) dialog.current?.showModal();
-    return () => aborter.abort();
+    return () => {
+      aborter.abort();
+      asked.onClose?.();
+    };
   }, []);
-  const close = () => current.set(null);
+  const close = () => place.set(null);
   const submit = async (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
     const values = valuesOf(/** @type {HTMLFormElement} */ (event.target));
     setState({ isBusy: true, error: "" });
     try {
       await asked.action?.(values, { signal: aborter.signal, onProgress: (done, all) => setProgress({ done, all }) });
-      if (current.value === asked) close();
+      if (place.value === asked) close();
     } catch (error) {
       setState({ isBusy: false, error: /** @type {Error} */ (error).message });
     }
   };
   return html`
-    <dialog ref=${dialog} onClose=${close} aria-labelledby="dialog-title">
+    <dialog ref=${dialog} onClose=${close} aria-labelledby=${id}>
       <form onSubmit=${submit}>
-        <h2 id="dialog-title">${asked.title}</h2>
+        <h2 id=${id}>${asked.title}</h2>
         ${typeof asked.text === "string" ? html`<p>${asked.text}</p>` : asked.text}
         ${(asked.fields ?? []).map((field) => html`<${Input} field=${field} />`)}
         ${state.isBusy && progress && html`<${Progress} label=${asked.title} ...${progress} />`}

@@ -74,12 +74,15 @@ function Health({ client, last, silent = [] }) {
   return html`<p class="health ${isAllDenied || kind === "bad" ? "bad" : "warn"}" role="status">${denied} ${text} ${why}</p>`;
 }
 
+/** Messages in flight to an absent client wait too. @param {Client} client */
+export const waitingFor = (client) => client.mqueue_len + (client.connected ? 0 : client.inflight);
+
 /** @param {Client} client @returns {["good" | "warn" | "bad", string]} */
 function healthOf(client) {
   const about = {
     node: client.node,
     since: time(client.connected ? client.connected_at_ms : client.disconnected_at_ms),
-    waiting: number(client.mqueue_len),
+    waiting: number(waitingFor(client)),
     sent: number(client.inflight),
     dropped: number(client.mqueue_dropped),
   };
@@ -109,7 +112,8 @@ export const kickWord = (client) => (client.connected ? t("Disconnect") : t("End
 
 /** Asks, and ends the connection and the session of a client. @param {Client} client @param {() => void} reload */
 export function kick(client, reload) {
-  const about = { id: client.clientid, subscriptions: number(client.subscriptions_cnt), waiting: number(client.mqueue_len) };
+  const waiting = client.mqueue_len + client.inflight;
+  const about = { id: client.clientid, subscriptions: number(client.subscriptions_cnt), waiting: number(waiting) };
   ask({
     title: `${kickWord(client)}: ${client.clientid}`,
     text: t(
@@ -119,7 +123,7 @@ export function kick(client, reload) {
     yes: kickWord(client),
     isDanger: true,
     action: async () => {
-      await request("DELETE", `clients/${segment(client.clientid)}`);
+      await request("DELETE", `clients/${segment(client.clientid)}`, { query: { yes: waiting > 0 || undefined } });
       note(t("The session of {id} has ended.", about));
       reload();
     },

@@ -16,7 +16,7 @@ import { useTenants } from "../parts/tenant.js";
 import { href, setQuery, useRoute } from "../route.js";
 import { useRef } from "../vendor/preact.js";
 import { t } from "../words.js";
-import { ClientPage, given, kick, kickWord } from "./client.js";
+import { ClientPage, given, kick, kickWord, waitingFor } from "./client.js";
 import { ClientQueue } from "./queue.js";
 
 /**
@@ -112,9 +112,9 @@ function useSearch({ text: typed = "", by, page = "1", node, since, absent, ...f
  */
 async function endOffline({ source, reload }) {
   const path = source.path.replace(/clients$/, "sessions/end");
-  const end = async (/** @type {boolean} */ isDryRun) => {
+  const end = async (/** @type {boolean} */ isDryRun, /** @type {true | undefined} */ yes = undefined) => {
     /** @type {{ data: { sessions: number, messages: number, bytes: number, examples: string[], unfinished: string[] } }} */
-    const { data } = await request("POST", path, { query: source.query, body: { dry_run: isDryRun } });
+    const { data } = await request("POST", path, { query: { ...source.query, yes }, body: { dry_run: isDryRun } });
     const left = t("Sessions may be left: {nodes} did not answer or had no quorum.", { nodes: data.unfinished.join(", ") });
     const about = { n: number(data.sessions), messages: number(data.messages), size: bytes(data.bytes) };
     return { ...data, about, warning: data.unfinished.length > 0 ? left : "" };
@@ -130,7 +130,7 @@ async function endOffline({ source, reload }) {
     yes: t("End {n} sessions", plan.about),
     isDanger: true,
     action: async () => {
-      const { about, warning } = await end(false);
+      const { about, warning } = await end(false, plan.messages > 0 || undefined);
       note(`${t("{n} sessions have ended.", about)} ${warning}`, { isError: warning !== "" });
       reload();
     },
@@ -238,7 +238,7 @@ const clientColumns = () => [
   { ...numberColumn(t("From the client"), (one) => one.recv_msg), isOptional: true },
   { ...numberColumn(t("To the client"), (one) => one.send_msg), isOptional: true },
   { ...numberColumn(t("In flight"), (one) => one.inflight), isOptional: true },
-  { ...numberColumn(t("Waiting"), (one) => one.mqueue_len), field: "mqueue_len" },
+  { ...numberColumn(t("Waiting"), waitingFor), field: "mqueue_len" },
   { ...numberColumn(t("Size of the queue"), (one) => one.mqueue_bytes, bytes), field: "mqueue_bytes", isOptional: true },
   { ...numberColumn(t("Dropped"), (one) => one.mqueue_dropped), field: "mqueue_dropped" },
   {

@@ -8,6 +8,27 @@ export const causes = {
     "登录信息缺失或有误。管理员可这样添加用户：flockmq users add NAME PASSWORD",
   "Clients without a login get in only from this host, and only until the first login exists.":
     "未登录的客户端只能从本机接入，且仅限于出现第一个登录方式之前。",
+  // Losses that need consent.
+  "{n} {+things} are deleted": "删除 {n} {+things}",
+  "1 {+thing} is deleted": "删除 1 {+thing}",
+  "{+things} of the tenant {name}": "{+things}（租户 {name}）",
+  "waiting message": "条等待中的消息",
+  "waiting messages": "条等待中的消息",
+  "retained message": "条保留消息",
+  "retained messages": "条保留消息",
+  "delayed message": "条延迟消息",
+  "delayed messages": "条延迟消息",
+  "stored message": "条流或队列中的消息",
+  "stored messages": "条流或队列中的消息",
+  "persistent session": "个持久会话",
+  "persistent sessions": "个持久会话",
+  "record of rules": "条规则记录",
+  "records of rules": "条规则记录",
+  "{n} more such consequences": "另有 {n} 项此类后果",
+  "{n} replicated records stay unsent until the cluster has a rule with their ids":
+    "{n} 条有副本的记录将保持未发送，直到集群中有相同 ID 的规则",
+  "there is no quorum, so the data that this would delete cannot be counted. Nothing has changed":
+    "没有多数派，无法统计此操作将删除的数据。未做任何更改",
   // Queues.
   "{node} does not answer, and the messages may be there": "{node} 没有响应，消息可能在该节点上",
   "no replica of the queue is ready": "该队列没有就绪的副本",

@@ -23,6 +23,8 @@ export const changes = {
   "Mean connections of the two sides": "源节点与目标节点的平均连接数",
   "Sessions that have left": "已迁出的会话",
   "Clients and sessions per second": "每秒迁出的客户端 / 会话",
+  "Records that could not move: {n}. They are lost if the node does not return.":
+    "{n} 条记录未能迁出，该节点不再恢复时这些记录会丢失。",
   "Sessions that could not move: {n}. A stop of the node may lose them.": "{n} 个会话未能迁出，停止该节点可能丢失这些会话。",
   "The node is empty. It refuses clients until you return it to service, also after a restart.":
     "节点已清空。恢复服务前它会拒绝客户端，重启后也是如此。",
@@ -76,6 +78,9 @@ export const changes = {
   "These settings wait for a restart: {names}": "以下配置等待重启后生效：{names}",
   "set for the cluster ({n})": "集群级配置（{n}）",
   "All values stay the same.": "所有值都没有变化。",
+  "Delete waiting data?": "删除等待中的数据？",
+  "This cannot be undone.": "此操作无法撤销。",
+  "Delete and continue": "删除并继续",
   "Nothing has changed.": "未做任何更改。",
   "The check has passed. Nothing has changed yet.": "检查通过，尚未做任何更改。",
   Apply: "应用",

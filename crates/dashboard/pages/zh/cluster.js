@@ -399,8 +399,9 @@ export const cluster = {
     "用于不再恢复的节点。仅停止的节点在启动后会自动回到集群。",
   "{node} (no answer)": "{node}（无响应）",
   "Remove {node}?": "移除 {node}？",
-  "Its sessions, its delayed messages and all messages that wait for it are lost.":
-    "该节点的会话、延迟消息以及等待发往它的所有消息都会丢失。",
+  "Its sessions, messages and records are lost, unless they are replicated.": "该节点上没有副本的会话、消息和记录都会丢失。",
+  "First it hands over the sessions and records that another node takes. These are not lost.":
+    "该节点会先移交其他节点能接收的会话和记录，这些不会丢失。",
   "It can return only as a new member without data.": "之后它只能作为没有数据的新成员加入。",
   "{node} was removed.": "{node} 已移除。",
   "Merge after a split?": "合并网络分区？",

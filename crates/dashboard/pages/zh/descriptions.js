@@ -1104,6 +1104,8 @@ export const descriptions = {
   "Ends the message trace. Its messages can still be read.": "停止跟踪消息。已记录的仍可读取。",
   "Lists the members of the cluster, running and stopped, and the problems of all of them. With `?problems=false` no other node is asked.":
     "列出运行中和已停止的集群成员及其问题。带 `?problems=false` 时不询问其他节点。",
+  "Counts the data that only one node has (`?node=`), and that it hands over or loses when it leaves.":
+    "统计仅存在于某个节点（`?node=`）的数据，该节点离开时会移交或丢失这些数据。",
   "Joins the cluster of another node. Fields: node, dry_run.": "加入另一节点的集群。字段：node、dry_run。",
   "Deletes the sessions without a connection that match the filters of the list of clients. It only counts them unless the field dry_run is false.":
     "删除没有连接且符合客户端列表过滤条件的会话。除非字段 dry_run 为 false，否则只统计数量。",

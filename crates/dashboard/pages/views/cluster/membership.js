@@ -1,13 +1,14 @@
 /** Confirmations before a change of the cluster. They say what would be lost. */
 
-import { request, segment } from "../../api.js";
+import { request } from "../../api.js";
 import { number } from "../../format.js";
 import { html } from "../../html.js";
 import { ask, note } from "../../parts/dialog.js";
 import { Facts } from "../../parts/page.js";
+import { translated } from "../../reported.js";
 import { t } from "../../words.js";
 
-/** @typedef {{ clients: number, sessions: number, delayed: number, retained?: number, records?: number }} Loss Members keep retained messages of one that leaves. */
+/** @typedef {{ clients: number, sessions: number, messages: number, delayed: number, retained?: number, records?: number }} Loss Members keep retained messages of one that leaves. */
 
 /** Everything that a node gives up when it joins or leaves. @param {{ loss: Loss }} props */
 const Losses = ({ loss }) => html`
@@ -15,6 +16,7 @@ const Losses = ({ loss }) => html`
     rows=${[
       [t("Clients disconnected"), number(loss.clients)],
       [t("Sessions deleted"), number(loss.sessions)],
+      [t("Waiting messages"), number(loss.messages)],
       [t("Delayed messages deleted"), number(loss.delayed)],
       ...(loss.retained === undefined ? [] : [[t("Retained messages deleted"), number(loss.retained)]]),
       ...(loss.records ? [[t("Waiting records of rules"), number(loss.records)]] : []),
@@ -23,16 +25,10 @@ const Losses = ({ loss }) => html`
 `;
 
 /** @param {string} node @returns {Promise<Loss>} */
-async function lossOf(node) {
-  const { data } = await request("GET", `nodes/${segment(node)}/stats`);
-  const count = (/** @type {string} */ name) => Number(data[`${name}.count`] ?? 0);
-  return {
-    clients: count("live_connections"),
-    sessions: count("sessions"),
+const lossOf = async (node) => (await request("GET", "cluster/losses", { query: { node } })).data;
 
-    delayed: count("delayed"),
-  };
-}
+const HandOver = () =>
+  html`<p>${t("First it hands over the sessions and records that another node takes. These are not lost.")}</p>`;
 
 /** Sends the change, and tells its result. @param {string} path @param {object} body @param {string} done @param {() => void} then */
 async function send(path, body, done, then) {
@@ -42,6 +38,7 @@ async function send(path, body, done, then) {
   if (untold)
     note(t("Not told yet: {nodes}. Until then this node counts as stopped there.", { nodes: untold }), { isError: true });
   if (data?.dropped_records) note(t("Dropped records of rules: {count}", { count: data.dropped_records }), { isError: true });
+  for (const loss of data?.lost ?? []) note(translated(loss), { isError: true });
   then();
 }
 
@@ -78,7 +75,7 @@ export async function askLeave(own, then) {
     title: t("Leave the cluster?"),
     text: html`
       <p>${t("{node} goes on alone and empty, with the users of its configuration. The other nodes keep retained messages, users, bans and ACL rules.", { node: own })}</p>
-      ${loss && html`<${Losses} loss=${loss} />`}
+      ${loss && html`<${Losses} loss=${loss} /><${HandOver} />`}
     `,
     yes: t("Leave the cluster"),
     isDanger: true,
@@ -105,11 +102,11 @@ export function askRemove(others, running, then) {
     ],
     yes: t("Continue"),
     action: async ({ node }) => {
-      const loss = running.includes(node) ? await lossOf(node) : undefined;
+      const loss = running.includes(node) ? await lossOf(node).catch(() => undefined) : undefined;
       ask({
         title: t("Remove {node}?", { node }),
         text: html`
-          ${loss ? html`<${Losses} loss=${loss} />` : html`<p>${t("Its sessions, its delayed messages and all messages that wait for it are lost.")}</p>`}
+          ${loss ? html`<${Losses} loss=${loss} /><${HandOver} />` : html`<p>${t("Its sessions, messages and records are lost, unless they are replicated.")}</p>`}
           <p>${t("It can return only as a new member without data.")}</p>
         `,
         yes: t("Remove"),

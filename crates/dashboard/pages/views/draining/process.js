@@ -12,7 +12,7 @@ import { t } from "../../words.js";
  * @typedef {{ node: string, state: string, connection_eviction_rate: number, session_eviction_rate: number, seconds_left?: number,
  *   session_recipients?: string[], donors?: string[], recipients?: string[], connection_goal: number, donor_conn_avg?: number,
  *   stats: { initial_connected: number, current_connected: number, initial_sessions: number, current_sessions: number,
- *   unmoved_sessions: number } }} Status Only a rebalance has `donors`.
+ *   unmoved_sessions: number, unmoved_records?: number } }} Status Only a rebalance has `donors`.
  */
 
 /** @param {{ status: Status, onDone: () => void }} props */
@@ -52,17 +52,21 @@ export function Process({ status, onDone }) {
   ];
   return html`
     <${Card} title=${title} actions=${may("administrator") && html`<button onClick=${stop}>${label}</button>`} wide>
-      ${isOver ? outcome(stats.unmoved_sessions) : steps(status)}
+      ${isOver ? outcome(stats) : steps(status)}
       <${Facts} rows=${[...facts, rates]} />
     <//>
   `;
 }
 
-/** @param {number} unmoved */
-const outcome = (unmoved) =>
-  unmoved > 0
-    ? html`<p class="message bad" role="alert">${t("Sessions that could not move: {n}. A stop of the node may lose them.", { n: number(unmoved) })}</p>`
-    : html`<p class="message good" role="status">${t("The node is empty. It refuses clients until you return it to service, also after a restart.")}</p>`;
+/** @param {Status["stats"]} stats */
+function outcome({ unmoved_sessions: sessions, unmoved_records: records = 0 }) {
+  if (sessions + records === 0)
+    return html`<p class="message good" role="status">${t("The node is empty. It refuses clients until you return it to service, also after a restart.")}</p>`;
+  return html`<p class="message bad" role="alert">
+    ${sessions > 0 && t("Sessions that could not move: {n}. A stop of the node may lose them.", { n: number(sessions) })}${" "}
+    ${records > 0 && t("Records that could not move: {n}. They are lost if the node does not return.", { n: number(records) })}
+  </p>`;
+}
 
 /** @param {Status} status */
 function steps({ state, seconds_left: left }) {

@@ -99,7 +99,8 @@ export async function deleteTenant({ name }) {
       if (typed !== name) throw new Error(t("That is not the name of this tenant."));
       // The page of the tenant would go on asking for it.
       location.assign(href(["tenants"]));
-      const { data } = await request("DELETE", path);
+      const hasShownLoss = Object.keys(titles).some((count) => count.endsWith("_messages") && plan.data[count] > 0);
+      const { data } = await request("DELETE", path, { query: { yes: hasShownLoss || undefined } });
       note(data.is_deleted ? t("{name} is deleted.", { name }) : t("The nodes are deleting its data. This needs all members."));
     },
   });

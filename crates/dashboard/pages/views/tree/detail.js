@@ -85,8 +85,8 @@ function History({ samples, pinned, pin }) {
 /** Shows a dry run, and then deletes the branch piece by piece. @param {string} topic @param {(topic: string) => void} onDeleted */
 async function removeBranch(topic, onDeleted) {
   const filter = `${topic}/#`;
-  const send = async (/** @type {object} */ fields) =>
-    (await request("POST", "retainer/tree/delete", { body: { topic: filter, ...fields } })).data;
+  const send = async (/** @type {object} */ fields, query = {}) =>
+    (await request("POST", "retainer/tree/delete", { query, body: { topic: filter, ...fields } })).data;
   const { matched, examples } = await send({ dry_run: true });
   ask({
     title: t("Delete retained messages?"),
@@ -102,7 +102,7 @@ async function removeBranch(topic, onDeleted) {
       let [done, cursor] = [0, ""];
       while (cursor !== null && !signal.aborted) {
         onProgress(done, Math.max(done, matched));
-        const part = await send({ dry_run: false, cursor });
+        const part = await send({ dry_run: false, cursor }, { yes: matched > 0 || undefined });
         [done, cursor] = [done + part.deleted, part.cursor];
       }
       note(t("Deleted: {n}", { n: number(done) }));
