@@ -79,7 +79,7 @@ check_examples() {
 
 	echo "-- $language: a job returns after a crash and after an error"
 	# The crash above may have come before the last PUBACK, so a new group starts with an empty queue.
-	ctl clients kick "$language-1"
+	ctl clients kick "$language-1" --yes
 	topic+=/crash
 	start_worker 1 blocked
 	has "$log" subscribed
@@ -101,7 +101,7 @@ check_examples() {
 	crash "$first_pid"
 
 	echo "-- $language: a lost connection and each refusal give status 1"
-	ctl clients kick "$language-2"
+	ctl clients kick "$language-2" --yes
 	until_ok 20 gone "$pid" || die "the worker runs without a connection"
 	wait "$pid" || status=$?
 	((status == 1)) || die "the worker exited with $status: $(cat "$log")"

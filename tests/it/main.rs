@@ -63,6 +63,7 @@ mod load_history;
 mod login_key;
 mod logins_of_4_4;
 mod long_names;
+mod losses;
 mod measured;
 mod membership;
 mod messages;

@@ -205,6 +205,7 @@ POST durable_sessions/found
 POST sessions/end {}
 POST nodes/SELF/sessions/end {"dry_run":true}
 GET cluster/join
+GET cluster/losses
 POST durable_sessions/adopt
 GET cluster/events
 GET cluster/discovery
@@ -278,7 +279,7 @@ GET nodes/SELF/alarms/deactivated
 "#;
 
 const REMOVALS: &str = r##"
-DELETE tenants/acme
+DELETE tenants/acme?yes=true
 POST mqtt/unsubscribe {"clientid":"c1","topic":"t"}
 POST mqtt/unsubscribe_batch [{"clientid":"c1","topic":"a"}]
 DELETE sources/acl/spare
@@ -313,7 +314,7 @@ DELETE pem-cache
 DELETE nodes/SELF/pem-cache
 POST retainer/tree/delete {"topic":"kept/#","dry_run":true}
 DELETE retainer/topics/kept
-DELETE retainer
+DELETE retainer?yes=true
 DELETE delayed/none
 POST web_hook/dead_letters/skip
 POST web_hook/dead_letters/resend

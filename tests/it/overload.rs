@@ -101,7 +101,7 @@ fn a_node_refuses_more_and_more_as_its_memory_limit_comes_near() {
     assert_eq!(old.packet_within(Duration::from_millis(2500)), None);
     assert!(resident(&node).1 <= WHOLE_LIMIT, "{} bytes", resident(&node).1);
     // With enough memory everything is accepted again.
-    node.ctl(&["clients", "kick", "away"]).ok();
+    node.ctl(&["clients", "kick", "away", "--yes"]).ok();
     assert!(matches!(old.packet_within(crate::client::LIMIT), Some(Packet::Puback { .. })));
     assert_eq!(old.packet(), Packet::Pingresp);
     assert_eq!(old.ended(), None, "once it is read its silence counts");

@@ -12,7 +12,7 @@ use crate::node::{Node, cluster, until, until_within};
 use crate::tenants::{PASSWORD, add_account, add_tenant, add_user, await_user, ctl, device};
 
 const ADMIN: &str = "admin:public";
-const DELETE: &str = "POST /api/v4/retainer/tree/delete";
+const DELETE: &str = "POST /api/v4/retainer/tree/delete?yes=true";
 const WATCH: &str = "POST /api/v4/messages/watches";
 
 /// A node and a login.

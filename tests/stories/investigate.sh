@@ -30,7 +30,7 @@ for h in s1 s2; do says warning ctl $h log set-level warning; done
 
 step "a limit for one client, and a disconnect"
 shows '"code":0' api clients/screen/ratelimit -d '{"conn_messages_in": "100,10s"}'
-says ok ctl s2 clients kick screen
+says ok ctl s2 clients kick screen --yes
 eventually shows "An operator or a ban" api clients/screen/history
 
 step "the listeners of a node close, and open again"

@@ -23,6 +23,6 @@ mqtt sub s1 -i hoarder -c -x 600 -t none -C 2000 >/dev/null
 
 step "the operator ends the largest queue"
 eventually shows "connected=false" ctl s1 clients show hoarder
-ctl s1 clients kick hoarder
+ctl s1 clients kick hoarder --yes
 clients settle
 end_traffic messages_refused

@@ -25,7 +25,7 @@ check() {
 		prints 0 api $h "messages/watches/$id" .code -X DELETE
 
 		comes_to_say '"count":2' api $h retainer/tree?prefix=plant/ .
-		says '"deleted":2' api $h retainer/tree/delete . -d '{"topic": "plant/#", "dry_run": false}'
+		says '"deleted":2' api $h 'retainer/tree/delete?yes=true' . -d '{"topic": "plant/#", "dry_run": false}'
 		comes_to_say office/light ctl "$(other $h)" retainer topics
 		comes_to "" branch "$(other $h)"
 	done

@@ -379,7 +379,7 @@ fn parse_ban(row: &Value) -> EntryResult<((Kind, String), Ban)> {
     let who = parse_ban_target(&row["who"]).ok_or(FieldError::Skip("who"))?;
     let [by, reason] = ["by", "reason"].map(|key| lenient_text(&row[key]).unwrap_or_default());
     let at = time_field(row, "at")?.ok_or(FieldError::Skip("at"))?;
-    Ok((who, Ban { by, reason, at, until: time_field(row, "until")?, by_tenant: false }))
+    Ok((who, Ban { by, reason, at, until: time_field(row, "until")?, ..Ban::default() }))
 }
 
 /// Parses the target of a ban. `who` is an object with one field, such as `{"clientid": "x"}`.

@@ -172,7 +172,7 @@ fn parse_ban(record: &[Term]) -> Option<((Kind, String), Ban)> {
         until => Some(term_as_time(until)?),
     };
     let words = |term| term_as_text(term).unwrap_or_default();
-    Some((who, Ban { by: words(by), reason: words(reason), at: term_as_time(at)?, until, by_tenant: false }))
+    Some((who, Ban { by: words(by), reason: words(reason), at: term_as_time(at)?, until, ..Ban::default() }))
 }
 
 /// Parses an API application: `{mqtt_app, Id, Secret, Name, Description, IsEnabled, ExpiresAt}`.

@@ -337,7 +337,7 @@ fn an_export_comes_back_as_it_was() {
         only: auth::Restriction::default(),
         created_at,
     };
-    let ban = Ban { by: "by".to_owned(), reason: "\u{1}\"".to_owned(), at: 1, until: None, by_tenant: false };
+    let ban = Ban { by: "by".to_owned(), reason: "\u{1}\"".to_owned(), at: 1, until: None, ..Ban::default() };
     let viewer = Account {
         hash: joe.hash.clone(),
         role: Role::Viewer,
@@ -408,7 +408,7 @@ fn an_export_keeps_superusers_groups_acl_lists_and_ban_rules_out_of_the_fields_o
         allow,
         only: auth::Restriction::default(),
     };
-    let ban = Ban { by: "by".to_owned(), reason: String::new(), at: 1, until: None, by_tenant: false };
+    let ban = Ban { by: "by".to_owned(), reason: String::new(), at: 1, until: None, ..Ban::default() };
     let mut records = vec![
         Record::new(
             "users",

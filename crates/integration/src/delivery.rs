@@ -270,6 +270,14 @@ impl Delivery {
             .collect()
     }
 
+    /// Counts the records and dead letters of the open queues that pass a test of their name, options and metrics.
+    pub fn count_records(&self, counts: impl Fn(&str, &QueueOptions, &QueueMetrics) -> bool) -> u64 {
+        let queues = self.0.queues.lock().clone();
+        let open = queues.iter().filter(|queue| queue.is_open()).map(|queue| (queue, queue.metrics()));
+        let counted = open.filter(|(queue, metrics)| counts(&queue.name, &queue.setup().options, metrics));
+        counted.map(|(_, metrics)| metrics.queued + metrics.dead_letters).sum()
+    }
+
     /// The readable titles of the open queues that belong to a rule (see [`AlarmSubject`]), by queue name.
     pub fn titles(&self) -> BTreeMap<String, String> {
         let title = |queue: &Arc<SharedQueue>| Some((queue.name.clone(), queue.setup().options.subject.clone()?.title));

@@ -154,14 +154,6 @@ impl Engine {
         deletion.await.unwrap_or(0)
     }
 
-    /// The number of buffered records that exist only on this node, in memory or on disk.
-    pub fn unreplicated_record_count(&self) -> u64 {
-        let rules: Vec<_> = self.running.lock().rules.values().cloned().collect();
-        let queues = rules.iter().flat_map(|rule| rule.all_actions()).flat_map(|action| &action.queue);
-        let is_own = |queue: &&Arc<Queue>| queue.replicated_buffer().is_none() || !self.node.has_peers();
-        queues.filter(is_own).map(|queue| queue.metrics().queued).sum()
-    }
-
     /// Deletes the Raft log buffers of a rule's actions, except for the actions in `kept`. Call this only at an operator's
     /// request, because a node also loses its rules when it changes its cluster.
     pub async fn delete_buffers(&self, rule_id: &str, kept: Vec<String>) -> Result<(), String> {

@@ -11,6 +11,7 @@ mod consent;
 pub mod draining;
 pub mod exposures;
 pub mod load_history;
+pub mod losses;
 pub mod manifest;
 pub mod measurements;
 pub mod namespace;

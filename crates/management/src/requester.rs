@@ -2,6 +2,8 @@
 
 use auth::AccountKind;
 
+use crate::Consent;
+
 /// The sender of a request.
 #[derive(Clone, Default)]
 pub struct Requester {
@@ -12,4 +14,5 @@ pub struct Requester {
     pub owns_node: bool,
     /// True for an API key on the port of the dashboard. It must neither read nor change accounts and keys.
     pub is_api_key: bool,
+    pub consent: Consent,
 }

@@ -91,9 +91,15 @@ pub struct ClientListFields<'a> {
     pub connected_at: u64,
     pub disconnected_at: Option<u64>,
     pub subscriptions: usize,
+    /// The messages that are in flight to an absent client count too.
     pub mqueue_len: usize,
     pub mqueue_bytes: u64,
     pub mqueue_dropped: u64,
+    /// The queued and in-flight messages that the end of a persistent session deletes; 0 for a clean session. A replicated
+    /// session returns the messages of its shared groups, so they do not count.
+    pub waiting: usize,
+    pub is_persistent: bool,
+    pub is_replicated: bool,
 }
 
 /// Identifies a connection of a shard's driver. The numbers are small, and may be reused after `ConnectionEffects::close` or

@@ -28,6 +28,9 @@ pub struct Link {
     /// Bytes and frames that the other node has not acknowledged.
     pub waiting_bytes: u64,
     pub waiting_frames: u64,
+    /// Messages for its persistent sessions, while it is unreachable.
+    #[serde(skip)]
+    pub waiting_messages: u64,
     /// Beginning of the state, in milliseconds since 1970; `None` if it is older than the process.
     pub since: Option<u64>,
     /// A sentence about the fault.

@@ -43,7 +43,7 @@ fn a_held_publisher_still_receives_and_the_command_of_the_alarm_frees_it() {
     }
     sensor.ping();
     until("the alarm names the command", || has_alarm(node, "flockmq clients kick backend"));
-    node.ctl(&["clients", "kick", "backend"]).ok();
+    node.ctl(&["clients", "kick", "backend", "--yes"]).ok();
     assert!(matches!(sensor.packet(), Packet::Puback { .. }));
 }
 

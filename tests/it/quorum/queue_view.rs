@@ -283,7 +283,7 @@ fn large_binary_messages_stay_whole_and_a_broken_save_has_no_end() {
         write!(stream, "GET /api/v4/clients/device/mqueue_download HTTP/1.1\r\nHost: n\r\nConnection: close\r\n\r\n")
             .unwrap();
         stream.read_exact(&mut [0; 1_000]).unwrap();
-        nodes[0].ctl(&["clients", "kick", "device"]).ok();
+        nodes[0].ctl(&["clients", "kick", "device", "--yes"]).ok();
         until("the session has ended", || answer(&nodes[0], "clients/device/mqueue")["code"] == 112);
         // The empty queue of a new session is not the end of the old one.
         let _new = (durability == "memory").then(|| device(&nodes[1], "device"));

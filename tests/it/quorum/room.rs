@@ -51,7 +51,7 @@ fn publishers_are_refused_before_addresses_fill_the_memory_and_a_consumer_gets_i
     client.publish("status", "back", 1);
     assert_eq!(first.payload.len(), payload.len());
     (1..taken).for_each(|_| assert_eq!(client.message().payload.len(), payload.len()));
-    nodes[0].ctl(&["clients", "kick", "hoarder"]).ok();
+    nodes[0].ctl(&["clients", "kick", "hoarder", "--yes"]).ok();
     let mut last = [(); 2].map(|()| client.message().text());
     last.sort();
     assert_eq!(last, ["back", "held"]);

@@ -312,7 +312,7 @@ fn a_tenant_reads_only_its_own_usage_and_a_new_one_inherits_none() {
     assert_eq!(get("tenants/bolt/usage"), get("tenants/none/usage"));
     assert!(get("tenant_usage?format=xml").contains("json or csv"));
 
-    platform(&nodes[0], "DELETE /api/v4/tenants/acme", "");
+    platform(&nodes[0], "DELETE /api/v4/tenants/acme?yes=true", "");
     until("the name is free", || platform(&nodes[0], "POST /api/v4/tenants", r#"{"name":"acme"}"#)["code"] == 0);
     await_usage(&nodes, "messages_in", 0);
 }

@@ -229,7 +229,8 @@ fn no_route_shows_or_changes_the_data_of_others() {
             || path.ends_with("availability_check");
         for caller in [&user, &key] {
             for name in &names[..if *is_open { names.len() } else { 1 }] {
-                let request = format!("{method} {}", fill_path(path, &nodes[1], name));
+                let consent = if method == "GET" { "" } else { "?yes=true" };
+                let request = format!("{method} {}{consent}", fill_path(path, &nodes[1], name));
                 let Answer { status, body, .. } =
                     caller.send(&request, if *is_open { body_for(method, path, name) } else { Value::Null });
                 assert!(!body.contains("MARKED") && !body.contains(&STANDARD.encode("MARKED")), "{request}: {body}");
@@ -294,7 +295,7 @@ fn a_tenant_manages_its_data_under_the_names_of_its_devices() {
 
     acme.ok(&format!("DELETE v4/delayed/{}", acme.column("v4/delayed", "id")[0]), Value::Null);
     until("the delayed message is deleted", || acme.column("v4/delayed", "id").is_empty());
-    assert_eq!(acme.ok("DELETE v4/retainer", Value::Null)["data"]["cleaned"], 2);
+    assert_eq!(acme.ok("DELETE v4/retainer?yes=true", Value::Null)["data"]["cleaned"], 2);
     acme.ok("POST v4/acl", json!({"topic": "closed", "action": "pub", "access": "deny"}));
     until("the rule applies", || own.publish_with("closed", "x", 1, false, Vec::new()) == 0x87);
     for (query, result) in [

@@ -12,7 +12,8 @@ write_sessions() {
 	session s1 mourner -t 'wills/#' -E
 	session s1 ended -t t -E
 	numbers 1 2
-	says ok ctl s1 clients kick ended
+	# Releases before 0.7 have no --yes.
+	[[ $(ctl s1 clients kick ended --yes) == ok ]] || says ok ctl s1 clients kick ended
 	with_will sleeper -c -x $TEN_DAYS -D will will-delay-interval $((TEN_DAYS / 2))
 	$NET stop cli sleeper KILL
 	comes_to_say connected=false ctl s1 clients show sleeper
@@ -31,7 +32,7 @@ write_checkpoint() {
 	for _ in 1 2 3 4 5 6; do
 		session s1 bulk -t large -E
 		mqtt pub s1 -t large -f "$DIR/large" --repeat 40
-		says ok ctl s1 clients kick bulk
+		[[ $(ctl s1 clients kick bulk --yes) == ok ]] || says ok ctl s1 clients kick bulk
 		! TIMED=1 until_ok 10 have_packed "$@" || return 0
 	done
 	fail "not all nodes have packed their journal"

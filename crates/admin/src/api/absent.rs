@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use management::Admin;
+use management::{Admin, Losses, losses};
 use node::Node;
 use platform::log::NOTICE;
 use schemars::JsonSchema;
@@ -39,7 +39,7 @@ struct EndBody {
 pub struct Ended {
     pub dry_run: bool,
     pub sessions: u64,
-    /// In their queues.
+    /// Queued or in flight.
     pub messages: u64,
     pub bytes: u64,
     /// The client ids of up to ten of them.
@@ -60,14 +60,22 @@ impl Ended {
 async fn end(admin: &Admin, request: Request) -> Result<Answer> {
     check_selection(&request)?;
     let dry_run = request.body::<EndBody>()?.dry_run != Some(false);
-    let query =
-        EndAbsent(ClientFilter::from_request(&request)?.unwrap_or_default().within(&request.namespace), dry_run);
-    let mut all = Ended { dry_run, ..Ended::default() };
+    let filter = ClientFilter::from_request(&request)?.unwrap_or_default().within(&request.namespace);
+    if !dry_run {
+        losses::catch_up(&admin.node).await.ok_or_else(losses::no_quorum)?;
+        let counted = end_in_scope(admin, &request, EndAbsent(filter.clone(), true)).await?;
+        Losses::of_sessions(counted.messages).allow(request.consent())?;
+    }
+    Answer::data(&end_in_scope(admin, &request, EndAbsent(filter, dry_run)).await?)
+}
+
+async fn end_in_scope(admin: &Admin, request: &Request, query: EndAbsent) -> Result<Ended> {
+    let mut all = Ended { dry_run: query.1, ..Ended::default() };
     for (_, outcome) in query::query_scope_outcomes(admin, request.scope(), NODE_LIMIT, query).await? {
         outcome.into_iter().for_each(|ended| all.add(ended));
     }
     all.unfinished.extend(silent::missing_nodes());
-    Answer::data(&all)
+    Ok(all)
 }
 
 /// Refuses requests with a likely mistake, which could select more sessions than the caller has meant.
@@ -91,11 +99,17 @@ fn check_selection(request: &Request) -> Result<()> {
 
 async fn delete_local_offline_sessions(node: &Node, filter: ClientFilter, dry_run: bool) -> Ended {
     let (filter, mut all) = (Arc::new(filter), Ended::default());
-    for shard in 0..node.shard_count() {
-        if delete_offline_in_shard(node, shard, &filter, dry_run, &mut all).await.is_none() {
-            all.unfinished.push(node.name().to_owned());
-            break;
+    let work = async {
+        losses::catch_up(node).await?;
+        let ending = filter.clone();
+        all.messages = losses::count_in_shared_groups(node, move |it| !it.connected && ending.matches(it)).await?;
+        for shard in 0..node.shard_count() {
+            delete_offline_in_shard(node, shard, &filter, dry_run, &mut all).await?;
         }
+        Some(())
+    };
+    if work.await.is_none() {
+        all.unfinished.push(node.name().to_owned());
     }
     if !dry_run {
         let (sessions, messages) = (all.sessions, all.messages);
@@ -120,7 +134,7 @@ async fn delete_offline_in_shard(
             let mut found = BTreeMap::<Arc<str>, _>::new();
             let next = view.visit_clients(from, |client| {
                 if !client.connected && filter.matches(client) {
-                    found.insert(client.identity.client_id.into(), (client.mqueue_len as u64, client.mqueue_bytes));
+                    found.insert(client.identity.client_id.into(), (client.waiting as u64, client.mqueue_bytes));
                 }
             });
             (found, next)

@@ -74,7 +74,7 @@ async fn ban(admin: &Admin, request: Request) -> Result<Answer> {
         ban.until = Some(named.ban.at + 300);
     }
     (named.ban.at, named.ban.until) = (*ban.at.get_or_insert(named.ban.at), ban.until);
-    bans::write(&admin.node, &request.namespace, vec![named], Policy::Replace).await?;
+    bans::add(admin, &request.namespace, named, Policy::Replace, request.consent()).await?;
     if request.needs_emqx4_format() { Answer::data(&ban) } else { Answer::ok() }
 }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use broker::ProtocolVersion;
-use management::Admin;
+use management::{Admin, losses};
 use node::Node;
 use node::TransportDetails;
 use node::status::Denials;
@@ -303,6 +303,7 @@ async fn clients_by_id(admin: &Admin, node: &str, ids: &[String]) -> Result<Vec<
 
 async fn kick(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.path_part("clientid");
+    losses::of_clients(admin, [request.client_id()].into()).await?.allow(request.consent())?;
     Answer::ok_if(
         query::change_client(admin, request.scope(), Kick(request.client_id())).await?,
         Refusal::no_client(&id),

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use cluster::{Cause, ClusterId, Command, NodeName, Outcome};
 use discovery::DiscoveryAnswer;
-use management::Admin;
+use integration::delivery::Storage;
+use management::losses::departure::{self, Holdings};
+use management::{Admin, Losses, losses};
 use node::Node;
 use node::doctor::Finding;
 use node::status::ClusterStatus;
@@ -24,6 +26,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/cluster/join" join_progress, "Returns how much a joining node has received so far." -> JoinProgress;
     POST "/api/v4/cluster/leave" leave, "Leaves the cluster." -> ClusterChange;
     POST "/api/v4/cluster/force-leave" force_leave, "Removes another member permanently. Fields: node." (TargetBody) -> ClusterChange;
+    GET "/api/v4/cluster/losses" holdings, "Counts the data that only one node has (`?node=`), and that it hands over or loses when it leaves." -> Holdings where ["node"];
     POST "/api/v4/cluster/invite" invite, "Lets a node without the secret of the cluster join once, within a day, from the address of its name. Fields: node." (TargetBody) -> ClusterChange;
     POST "/api/v4/cluster/heal" heal, "Merges the sides of a partition if autoheal is off." -> ClusterChange;
     GET "/api/v4/cluster/discovery" discovery, "Returns the state of automatic discovery." -> Discovery;
@@ -55,7 +58,7 @@ pub struct ClusterReport {
 }
 
 /// The answer to a join, a leave, a force-leave, an invitation or a heal.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterChange {
     /// `ok`, or `ignored` if there was nothing to do.
     pub result: String,
@@ -68,11 +71,14 @@ pub struct ClusterChange {
     /// Records of actions with `best_effort` that this node has dropped with its rules, as their receivers did not take them in 5 s.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dropped_records: Option<u64>,
+    /// Sentences about the other data that is lost, each with its number.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost: Vec<String>,
 }
 
 impl ClusterChange {
     fn done(status: ClusterStatus, untold_nodes: Vec<String>) -> ClusterChange {
-        ClusterChange { result: "ok".into(), status: Some(status), untold_nodes, dropped_records: None }
+        ClusterChange { result: "ok".into(), status: Some(status), untold_nodes, ..ClusterChange::default() }
     }
 
     /// Sets `dropped_records`, after waiting for the buffers of the rules that were removed when the node changed cluster.
@@ -82,8 +88,14 @@ impl ClusterChange {
         ClusterChange { dropped_records: Some(count).filter(|count| *count > 0), ..self }
     }
 
+    fn with_losses(self, losses: Losses) -> ClusterChange {
+        let lost = if self.status.is_some() { losses.0 } else { Vec::new() };
+        lost.iter().for_each(|loss| tracing::warn!(loss, "data is lost with a change of the members"));
+        ClusterChange { lost, ..self }
+    }
+
     fn ignored() -> ClusterChange {
-        ClusterChange { result: "ignored".into(), status: None, untold_nodes: Vec::new(), dropped_records: None }
+        ClusterChange { result: "ignored".into(), ..ClusterChange::default() }
     }
 }
 
@@ -96,8 +108,10 @@ pub struct JoinPlan {
     pub leaves: Vec<String>,
     /// Clients that would be disconnected.
     pub clients: u64,
-    /// Sessions that would be deleted.
+    /// Sessions that would be deleted, and their messages. Replicated ones come along.
     pub sessions: u64,
+    #[serde(default)]
+    pub messages: u64,
     /// Retained messages that would be deleted.
     pub retained: u64,
     /// Delayed messages that would be deleted before their publication.
@@ -168,7 +182,18 @@ async fn join(admin: &Admin, request: Request) -> Result<Answer> {
     if body.dry_run {
         return Answer::data(&plan_join(admin, target).await?);
     }
-    let change = change_membership(node, target, Command::Join).await?;
+    let (mut losses, mut unsent) = (Holdings { records: 0, ..departure::hand_over(admin).await }.losses(), 0);
+    // A former cluster keeps its retained messages and replicated records.
+    if !is_member(node).await {
+        losses = losses.and_retained(losses::count_retained(node, |_| true).await);
+        unsent = admin
+            .integration
+            .delivery
+            .count_records(|_, it, _| it.subject.is_some() && it.storage == Storage::Replicated);
+    }
+    let stay = || format!("{unsent} replicated records stay unsent until the cluster has a rule with their ids");
+    losses.0.extend((unsent > 0).then(stay));
+    let change = change_membership(node, target, Command::Join).await?.with_losses(losses);
     management::rule_engine::rollout::admit_clients_after_join(admin).await;
     node.wait_for_replica().await;
     Answer::data(&change.with_dropped_records(admin).await)
@@ -190,17 +215,16 @@ async fn plan_join(admin: &Admin, target: NodeName) -> Result<JoinAnswer> {
         Outcome::Failed(cause) => return Err(target_refusal(cause, target.as_str(), node.name())),
         Outcome::Done => return Err(node_failure(Some(target.as_str()))),
     };
-    let stats = admin.metrics.stats().await;
-    let count = |name: &str| stats.get(name).copied().unwrap_or(0);
-    let backup = node.backup_dir().await;
+    let (backup, held) = (node.backup_dir().await, Holdings::of_this_node(admin).await);
     Ok(JoinAnswer::Plan(JoinPlan {
         node: target.to_string(),
         leaves: plan.leaves.iter().map(|name| name.to_string()).collect(),
-        clients: count("live_connections.count"),
-        sessions: count("sessions.count"),
-        retained: count("retained.count"),
-        delayed: if node.has_delayed_copies() { 0 } else { count("delayed.count") },
-        records: admin.integration.engine.unreplicated_record_count(),
+        clients: held.clients,
+        sessions: losses::count_here(node, |it| !it.is_replicated).await.ok_or_else(Refusal::stopping)?.sessions,
+        messages: held.messages,
+        retained: node.retained().len() as u64,
+        delayed: held.delayed,
+        records: held.records,
         backup: backup.display().to_string(),
     }))
 }
@@ -209,12 +233,13 @@ async fn leave(admin: &Admin, _: Request) -> Result<Answer> {
     let node = &admin.node;
     let former = node.cluster_id().await;
     let _hand_over = admin.integration.delivery.begin_hand_over();
-    let is_member = node.has_peers() || !node.cluster_status().await.stopped_nodes.is_empty();
-    if is_member && !admin.integration.delivery.wait_until_handed_over().await {
+    if is_member(node).await && !admin.integration.delivery.wait_until_handed_over().await {
         let text =
             "no other node has taken over the waiting records of the rules: see `emqx_ctl buffers list`, and try again";
         return Err(Refusal::new(Code::Unknown, "busy", text));
     }
+    // The node leaves only after all its sessions have moved.
+    let losses = Holdings { delayed: Holdings::of_this_node(admin).await.delayed, ..Holdings::default() }.losses();
     match node.leave_cluster().await {
         None => {
             let text = "the other nodes have not taken over the sessions yet: see `emqx_ctl durable status` and the log, and try again. \
@@ -222,13 +247,24 @@ async fn leave(admin: &Admin, _: Request) -> Result<Answer> {
             Err(Refusal::new(Code::Unknown, "busy", text))
         }
         Some(Outcome::Failed(cause)) => Err(membership_refusal(cause, None)),
-        _ => Answer::data(&wait_for_membership_change(node, former).await.with_dropped_records(admin).await),
+        _ => Answer::data(
+            &wait_for_membership_change(node, former).await.with_losses(losses).with_dropped_records(admin).await,
+        ),
     }
 }
 
 async fn force_leave(admin: &Admin, request: Request) -> Result<Answer> {
     let target = request.body::<TargetBody>()?.full_name(admin.node.name())?;
-    Answer::data(&change_membership(&admin.node, target, Command::ForceLeave).await?)
+    let losses = departure::before_removal(admin, target.as_str()).await;
+    Answer::data(&change_membership(&admin.node, target, Command::ForceLeave).await?.with_losses(losses))
+}
+
+async fn holdings(admin: &Admin, request: Request) -> Result<Answer> {
+    Answer::data(&Holdings::of(admin, request.scope_of_node(request.query("node"))).await?)
+}
+
+async fn is_member(node: &Node) -> bool {
+    node.has_peers() || !node.cluster_status().await.stopped_nodes.is_empty()
 }
 
 async fn invite(admin: &Admin, request: Request) -> Result<Answer> {

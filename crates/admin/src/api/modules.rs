@@ -9,9 +9,10 @@ use management::Admin;
 use management::exposures::Snapshot;
 use management::plugins::enabled_states;
 use management::plugins::handle::ModuleList::{self, Modules, Plugins};
-use management::plugins::handle::{ModuleChange, ModuleChangeResult};
+use management::plugins::handle::{ApplyMode, ModuleChange, ModuleChangeResult};
 use management::plugins::table::{Plugin, ROWS};
 use management::refusal::run_blocking;
+use management::settings::{changes, rollout};
 use node::Node;
 use schemars::JsonSchema;
 use security::Finding;
@@ -103,7 +104,15 @@ async fn change(admin: &Admin, list: ModuleList, request: Request) -> Result<Ans
     let Some(change) = ModuleChange::parse(&word) else {
         return Err(Refusal::not_found(format!("{word} is none of load, unload, reload")));
     };
-    let query = ChangeModule(list, request.path_part("name"), change);
+    let name = request.path_part("name");
+    // The files of these plugins have limits for stored messages. The reload itself reports a mistake in them.
+    if change == ModuleChange::Reload
+        && ["emqx_retainer", "emqx_web_hook", "emqx_bridge_mqtt"].contains(&name.as_str())
+        && let Ok(checked) = rollout::reload(admin, scope(&request), ApplyMode::DryRun).await
+    {
+        changes::losses(admin, &checked).await?.allow(request.consent())?;
+    }
+    let query = ChangeModule(list, name, change);
     combine_change_results(query::query_scope_outcomes(admin, scope(&request), CHANGE_LIMIT, query).await?, &request)?;
     let warnings = match change {
         ModuleChange::Unload => Vec::new(),

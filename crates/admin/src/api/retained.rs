@@ -2,9 +2,9 @@
 
 use base64::Engine;
 use broker::retained::RetainedSearch;
-use management::Admin;
 use management::queue_view::message::properties_json;
 use management::schemas::Decoded;
+use management::{Admin, Losses, losses};
 use node::Node;
 use platform::Clock;
 use schemars::JsonSchema;
@@ -117,7 +117,13 @@ async fn message(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let node = &admin.node;
-    let topics = match request.optional_path_part("topic") {
+    let filter = request.optional_path_part("topic");
+    // A request that names its one message needs no consent.
+    let is_by_filter = filter.as_ref().is_none_or(|filter| filter.contains(['+', '#']));
+    if is_by_filter {
+        losses::require_quorum(node).await?;
+    }
+    let topics = match filter {
         None if request.namespace.is_platform() => topics_from(node, 0, usize::MAX).await,
         None => matching_topics(node, &request.namespace, "#", usize::MAX).await,
         Some(filter) if !mqtt::topic::valid_filter(&filter, None) => {
@@ -125,6 +131,10 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
         }
         Some(filter) => matching_topics(node, &request.namespace, &filter, usize::MAX).await,
     };
+    if is_by_filter {
+        let count = topics.iter().filter(|topic| losses::is_user_topic(topic)).count();
+        Losses::default().and_retained(count as u64).allow(request.consent())?;
+    }
     Answer::data(&Deleted { cleaned: node.delete_retained(topics).await })
 }
 

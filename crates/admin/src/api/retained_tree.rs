@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use broker::retained::Branch;
-use management::Admin;
 use management::watches::traffic::MessagePreview;
+use management::{Admin, Losses, losses};
 use node::Node;
 use observe::traffic_sample::Sample;
 use platform::Clock;
@@ -135,6 +135,9 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     if dry_run {
         return Answer::data(&answer);
     }
+    losses::require_quorum(node).await?;
+    let count = if losses::is_user_topic(&format!("{root}/")) { answer.matched } else { 0 };
+    Losses::default().and_retained(count as u64).allow(request.consent())?;
     let (mut members, began) = (query::nodes_in(node, Scope::Cluster).await, Instant::now());
     loop {
         let batch = deletion_batch(node.retained().in_memory().topics_of_branch(&root, &from));

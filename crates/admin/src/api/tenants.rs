@@ -84,7 +84,7 @@ async fn edit(admin: &Admin, request: &Request, change: impl FnOnce(Tenant) -> R
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let (mode, (name, _)) = (is_dry_run(&request)?.into(), named_by(admin, &request)?);
-    let (deletion, warnings) = changes::delete(admin, &name, mode).await?;
+    let (deletion, warnings) = changes::delete(admin, &name, mode, request.consent()).await?;
     Ok(Answer::data(&deletion)?.with_warnings(&warnings))
 }
 

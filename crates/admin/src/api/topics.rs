@@ -24,6 +24,8 @@ pub(super) static TOPICS: &[EndpointGroup] = &[
     EndpointGroup("monitor", monitor::ENDPOINTS, monitor::QUERIES),
     EndpointGroup("drops", drops::ENDPOINTS, drops::QUERIES),
     EndpointGroup("clients", clients::ENDPOINTS, clients::QUERIES),
+    EndpointGroup("losses", &[], management::losses::QUERIES),
+    EndpointGroup("departure", &[], management::losses::departure::QUERIES),
     EndpointGroup("sessions", absent::ENDPOINTS, absent::QUERIES),
     EndpointGroup("queues", super::queues::ENDPOINTS, management::queue_view::reader::QUERIES),
     EndpointGroup("declared_queues", super::streams::QUEUES, &[]),

@@ -134,6 +134,7 @@ fn print_change(call: &mut CommandCall<'_>, change: &ClusterChange, status_text:
     let Some(status) = &change.status else { return call.print(change, "Ignore.\n") };
     let members = if call.program == Program::Flockmq { members_table(status) } else { status_text(status) };
     let mut text = format!("{done}\n{members}{}", unconfirmed_leave_warning(&change.untold_nodes, call.program));
+    change.lost.iter().for_each(|loss| _ = writeln!(text, "{loss}."));
     if let Some(count) = change.dropped_records {
         let _ = writeln!(text, "Records of rules that were dropped, as their receivers did not take them: {count}");
     }
@@ -186,6 +187,9 @@ fn plan_text(plan: &JoinPlan) -> String {
         "  remove {} sessions, {} retained and {} delayed messages from this node",
         plan.sessions, plan.retained, plan.delayed
     );
+    if plan.messages > 0 {
+        let _ = writeln!(text, "  drop {} waiting messages with these sessions", plan.messages);
+    }
     if plan.records > 0 {
         let _ = writeln!(text, "  drop {} records of rules, unless their receivers take them in 5 s", plan.records);
     }

@@ -159,6 +159,7 @@ fn progress_text(progress: &Progress) -> String {
     if stats.unmoved_sessions > 0 {
         lines.push(format!("  unmoved_sessions: {}", stats.unmoved_sessions));
     }
+    lines.extend(stats.unmoved_records.map(|count| format!("  unmoved_records: {count}")));
     lines.join("\n") + "\n"
 }
 
@@ -181,6 +182,11 @@ fn wait_for_evacuation(call: &mut CommandCall<'_>) -> Outcome {
     let mut shown = String::new();
     while let Some(progress) = fetch_local_evacuation(call)? {
         match (progress.state.as_str(), progress.stats) {
+            (_, Stats { unmoved_records: Some(count), .. }) => {
+                let message =
+                    format!("{count} records could not move; `{} buffers list` has them", call.program.name());
+                return Err(Failure::bare("records_not_moved", &message));
+            }
             ("prohibiting", Stats { current_sessions: 0, .. }) => {
                 return call.print(&progress, "The node is empty\n");
             }

@@ -175,6 +175,7 @@ impl Request {
             account_kind: *account_kind,
             owns_node: self.owns_node(),
             is_api_key: *is_api_key,
+            consent: self.consent,
         }
     }
 

@@ -92,7 +92,7 @@ async fn add(admin: &Admin, request: Request) -> Result<Reply> {
     if let Some(known) = bans::find(&admin.node, kind, &named.who) {
         return Err(Error::already_exists(shown(&known).to_string()));
     }
-    bans::write(&admin.node, namespace, vec![named.clone()], Policy::Add).await?;
+    bans::add(admin, namespace, named.clone(), Policy::Add, request.consent()).await?;
     Reply::ok(&shown(&named.ban))
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::http::Method;
 use config::Settings;
-use management::Admin;
+use management::{Admin, losses};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -145,9 +145,13 @@ async fn kick(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
 }
 
 async fn kick_all(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
+    let ids: Vec<String> = request.body()?;
+    losses::of_clients(admin, ids.iter().map(|id| request.namespace.qualify(id)).collect())
+        .await?
+        .allow(request.consent())?;
     // A member that is down fails each id that is not found. That must not spare the clients behind it in the list.
     let mut failure = None;
-    for id in request.body::<Vec<String>>()? {
+    for id in ids {
         let error = kick_one(admin, &request, &id).await.err();
         failure = failure.or(error.filter(|error| error.code != "CLIENTID_NOT_FOUND"));
     }

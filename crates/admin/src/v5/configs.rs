@@ -171,7 +171,8 @@ async fn apply(admin: &Admin, request: &Request, layer: Tree, overlay: Overlay) 
     }
     // All checks come before the first change.
     let checked = changes::edit_settings(admin, edits.clone(), request.requester(), ApplyMode::DryRun).await;
-    checked.map_err(|faults| refuse(fault_lines(&faults)))?;
+    let checked = checked.map_err(|faults| refuse(fault_lines(&faults)))?;
+    changes::losses(admin, &checked).await?.allow(request.consent())?;
     let acl = emqx5::access::inline_acl_rules(&document);
     if let Some(text) = acl.map(str::to_owned) {
         run_blocking(move || node::acl_file::record(&text).map(drop)).await?.map_err(refuse)?;

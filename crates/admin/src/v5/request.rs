@@ -141,6 +141,7 @@ impl Request {
             account_kind: self.port.as_ref().map(|_| self.caller.kind),
             owns_node: self.port.is_none(),
             is_api_key: self.is_api_key(),
+            consent: self.consent(),
         }
     }
 }

@@ -39,7 +39,14 @@ fn read_row([kind, who, by, reason, at, until]: [String; 6], now: u64) -> Result
     Ok((
         kind,
         who,
-        Ban { by, reason, at: time("at", &at)?.unwrap_or(now), until: time("until", &until)?, by_tenant: false },
+        Ban {
+            by,
+            reason,
+            at: time("at", &at)?.unwrap_or(now),
+            until: time("until", &until)?,
+            by_tenant: false,
+            keeps_sessions: true,
+        },
     ))
 }
 

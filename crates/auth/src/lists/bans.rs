@@ -24,6 +24,9 @@ pub struct Ban {
     /// True if the account of a tenant has set it. Such accounts can change no other ban.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub by_tenant: bool,
+    /// True if the ban ends only connections. Nobody has counted the messages of the persistent sessions, so these stay (ADR 0174).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_sessions: bool,
 }
 
 impl Ban {
@@ -289,11 +292,6 @@ impl Lists {
     /// Returns the ban for exactly this name at `now` (seconds since 1970).
     pub fn ban(&self, kind: Kind, name: &str, now: u64) -> Option<&Ban> {
         self.bans.active(kind, &Ban::canonical_name(kind, name), now).map(|(_, ban)| ban)
-    }
-
-    /// True if there is a ban for exactly this name at `now` (seconds since 1970).
-    pub fn is_banned_as(&self, kind: Kind, name: &str, now: u64) -> bool {
-        self.ban(kind, name, now).is_some()
     }
 
     /// True if a client id is banned at `now` (seconds since 1970), itself or by a regular expression.

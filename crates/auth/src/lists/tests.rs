@@ -29,7 +29,7 @@ fn put<T: Serialize>(lists: &mut Lists, key: &[u8], value: &T) -> Option<ListCha
 #[test]
 fn a_ban_ends_on_time_and_applies_to_every_form_of_an_address() {
     let mut lists = Lists::default();
-    let ban = Ban { by: "x".into(), reason: String::new(), at: 1, until: Some(10), by_tenant: false };
+    let ban = Ban { by: "x".into(), reason: String::new(), at: 1, until: Some(10), ..Ban::default() };
     put(&mut lists, &Ban::key(Kind::PeerHost, "::ffff:10.0.0.1"), &ban);
     let ip: IpAddr = "10.0.0.1".parse().expect("an address");
     assert_eq!(lists.ban_of("a", None, ip, 9), Some((Kind::PeerHost, &ban)));
@@ -122,7 +122,7 @@ fn unknown_records_have_no_effect() {
 #[test]
 fn networks_and_patterns_ban_many_clients_until_their_ban_ends() {
     let mut lists = Lists::default();
-    let ban = Ban { by: "x".into(), reason: String::new(), at: 1, until: Some(10), by_tenant: false };
+    let ban = Ban { by: "x".into(), reason: String::new(), at: 1, until: Some(10), ..Ban::default() };
     let bans = [
         (Kind::PeerHostNet, "10.1.2.3/16"),
         (Kind::PeerHostNet, "fd00::/8"),
@@ -133,7 +133,7 @@ fn networks_and_patterns_ban_many_clients_until_their_ban_ends() {
     for (kind, who) in bans {
         assert!(put(&mut lists, &Ban::key(kind, who), &ban).is_some(), "{who}");
     }
-    assert!(lists.is_banned_as(Kind::PeerHostNet, "10.1.0.0/16", 1) && lists.is_client_id_banned("test-1", 1));
+    assert!(lists.ban(Kind::PeerHostNet, "10.1.0.0/16", 1).is_some() && lists.is_client_id_banned("test-1", 1));
     let clients = [
         ("a", None, "10.1.255.1", Some(Kind::PeerHostNet)),
         ("a", None, "::ffff:10.1.0.1", Some(Kind::PeerHostNet)),
@@ -247,7 +247,7 @@ fn a_rule_for_deliveries_stays_one() {
 #[test]
 fn a_ban_of_a_tenant_stays_inside_it_and_one_of_a_plain_client_id_stays_outside() {
     let (ban, ip) = (
-        Ban { by: "x".into(), reason: String::new(), at: 1, until: None, by_tenant: false },
+        Ban { by: "x".into(), reason: String::new(), at: 1, until: None, ..Ban::default() },
         IpAddr::from([10, 0, 0, 1]),
     );
     for (kind, name) in [

@@ -7,6 +7,7 @@ use crate::clients::client::{Client, State};
 impl Client {
     pub(crate) fn list_fields(&self) -> ClientListFields<'_> {
         let info = &self.info;
+        let unacknowledged = if let State::Disconnected(kept) = &self.state { kept.inflight.len() } else { 0 };
         ClientListFields {
             identity: ClientIdentity { client_id: &self.id, ..self.identity() },
             protocol: self.protocol(),
@@ -17,9 +18,12 @@ impl Client {
             connected_at: info.connected_at,
             disconnected_at: (!self.is_connected()).then_some(info.disconnected_at),
             subscriptions: self.subscriptions().len(),
-            mqueue_len: self.mailbox.total_queued(),
+            mqueue_len: self.mailbox.total_queued() + unacknowledged,
             mqueue_bytes: self.mailbox.bytes() as u64,
             mqueue_dropped: self.mailbox.dropped_count(),
+            waiting: self.waiting_count(),
+            is_persistent: self.expiry > 0,
+            is_replicated: self.outlives_its_node(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Inputs that visit many sessions, whatever their state: a stop, a wipe, a ban, and new settings of zones.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use model::access::WillDropCause;
 use model::tenant_limits::sampled_mean;
@@ -99,15 +100,14 @@ impl Shard {
         self.disconnect_with_reason(slot, Reason::ServerShuttingDown, cause, now, fx);
     }
 
-    /// Ends the clients that `matches` selects, and their sessions; connections that wait for a session are refused. `client_id`
-    /// limits it to one client. Clients of zones without bans stay.
-    pub fn disconnect_banned_clients(
+    /// Refuses the connections that `matches` selects and that wait for a session. Returns the ids of the selected clients, which
+    /// the caller ends. `client_id` limits it to one client. Clients of zones without bans are not selected.
+    pub fn refuse_banned_clients(
         &mut self,
         client_id: Option<&str>,
         matches: impl Fn(&ClientIdentity<'_>) -> bool,
-        now: Now,
         fx: &mut impl Effects,
-    ) {
+    ) -> Vec<Arc<str>> {
         let slots = match client_id.filter(|id| !self.gateways.is_acting_id(id)) {
             Some(id) => self.clients.find(id).into_iter().collect(),
             None => self.clients.slots(),
@@ -119,17 +119,16 @@ impl Shard {
             zone.enable_ban && matches(&ClientIdentity { client_id, username, peer: *peer })
         };
         self.refuse_owner_checks(is_banned, Reason::Banned, fx);
+        let mut banned = Vec::new();
         for slot in slots {
             let waiting = self.clients.get_mut(slot).and_then(Client::waiting_conn_mut);
             if let Some(waiting) = waiting.and_then(|waiting| waiting.take_if(|it| is_banned(it))) {
                 self.reporter().refuse_waiting(waiting, Reason::Banned, fx);
             }
             let client = self.clients.get(slot);
-            if let Some(client) = client.filter(|client| client.zone.enable_ban && matches(&client.identity())) {
-                let id = client.id.clone();
-                self.kick(&id, now, fx);
-            }
+            banned.extend(client.filter(|it| it.zone.enable_ban && matches(&it.identity())).map(|it| it.id.clone()));
         }
+        banned
     }
 
     /// Drops the wills that wait in the replicated sessions of banned clients, if `recheck_publishers` is on.

@@ -128,6 +128,10 @@ impl Directory {
         self.find_resident_client(client_id).map(Client::to_client_info)
     }
 
+    pub fn list_fields(&self, client_id: &str) -> Option<ClientListFields<'_>> {
+        self.find_resident_client(client_id).map(Client::list_fields)
+    }
+
     /// Returns the full details of the client of a connection.
     pub fn client_info_at(&self, conn: ConnId) -> Option<ClientInfo> {
         Some(self[self.slot_of_conn(conn)?].to_client_info())

@@ -265,7 +265,7 @@ fn ban(fields: &[Term], conversion: &Conversion<'_>) -> Result<Row, String> {
     let who = who.ok_or(UNKNOWN_FORM)?;
     BanTarget::parse(kind, &who).map_err(|why| format!("{who:.200}: {why}"))?;
     let [by, reason] = [by, reason].map(|words| term_as_text(words).unwrap_or_default());
-    let ban = Ban { by, reason, at: term_as_time(at).unwrap_or_default(), until, by_tenant: false };
+    let ban = Ban { by, reason, at: term_as_time(at).unwrap_or_default(), until, ..Ban::default() };
     Ok(Row::Record(Record::new("bans", Ban::key(kind, &who), json!(ban))))
 }
 

@@ -10,9 +10,8 @@ use platform::Clock;
 
 use super::records;
 use super::tenant_state::check_tenant;
-use crate::Namespace;
-use crate::Policy;
 use crate::refusal::{Refusal, Result, run_blocking};
+use crate::{Admin, Consent, Losses, Namespace, Policy, losses};
 
 /// Maximum number of bans with a regular expression. Each CONNECT is matched against all of them.
 const PATTERNS_MAX: usize = 1_000;
@@ -35,11 +34,11 @@ pub struct NamedBan {
 }
 
 impl NamedBan {
-    /// Returns a ban without an end that a request in this namespace sets now.
+    /// Returns a ban without an end that a request in this namespace sets now. It ends sessions only after [`count_losses`].
     pub fn new(namespace: &Namespace, kind: Kind, who: &str, by: String, reason: Option<String>) -> NamedBan {
         let (reason, by_tenant) = (reason.unwrap_or_default(), namespace.is_by_tenant());
         let who = Ban::canonical_name(kind, &namespace.qualify(who));
-        NamedBan { kind, who, ban: Ban { by, reason, at: now_secs(), until: None, by_tenant } }
+        NamedBan { kind, who, ban: Ban { by, reason, at: now_secs(), until: None, by_tenant, keeps_sessions: true } }
     }
 
     /// Finds the mistakes that need no cluster.
@@ -101,7 +100,23 @@ fn check_author(node: &Node, namespace: &Namespace, kind: Kind, who: &str) -> Re
     }
 }
 
-/// Writes all bans, or none. A ban ends the sessions of its clients on all nodes. One that has ended removes the ban of its name.
+/// Returns the losses by these bans, and lets them end the sessions of their clients if all nodes have counted.
+pub async fn count_losses(admin: &Admin, bans: &mut [NamedBan]) -> Losses {
+    let active = bans.iter().filter(|it| it.ban.is_active(now_secs())).map(|it| (it.kind, it.who.clone()));
+    let (losses, is_counted) = losses::of_bans(admin, &Vec::from_iter(active)).await;
+    bans.iter_mut().for_each(|it| it.ban.keeps_sessions = !is_counted);
+    losses
+}
+
+/// Writes one ban, which ends the sessions of its clients.
+pub async fn add(admin: &Admin, namespace: &Namespace, ban: NamedBan, policy: Policy, consent: Consent) -> Result<()> {
+    ban.admit(&admin.node, namespace)?;
+    let mut bans = vec![ban];
+    count_losses(admin, &mut bans).await.allow(consent)?;
+    write(&admin.node, namespace, bans, policy).await
+}
+
+/// Writes all bans, or none. A ban ends the connections of its clients on all nodes. One that has ended removes the ban of its name.
 pub async fn write(node: &Arc<Node>, namespace: &Namespace, bans: Vec<NamedBan>, policy: Policy) -> Result<()> {
     let (_turn, mut admitted) = (TURN.lock().await, Vec::new());
     for it in bans {

@@ -19,6 +19,7 @@ use super::pacing::{Backoff, Pacer};
 use super::progress::{DonorInstructions, Load, Progress, Stats};
 use super::signals;
 use super::stages::Stage;
+use crate::losses::departure::is_only_here;
 
 /// Interval between two steps of the state machine of an evacuation or a rebalance.
 pub const ROUND: Duration = Duration::from_millis(200);
@@ -144,7 +145,12 @@ impl Donor {
 
     /// The progress, with the counts of the last [`Donor::measure_load`]. `None` if the node is not giving clients away.
     pub fn progress(&self) -> Option<Progress> {
-        self.with_drain_task(|duty| duty.progress())
+        let mut progress = self.with_drain_task(|duty| duty.progress())?;
+        if progress.state == "prohibiting" {
+            let records = self.delivery.count_records(|_, options, _| is_only_here(options));
+            progress.stats.unmoved_records = Some(records).filter(|count| *count > 0);
+        }
+        Some(progress)
     }
 
     pub fn metrics(&self) -> Vec<Metric> {

@@ -87,6 +87,9 @@ pub struct Stats {
     pub current_disconnected_sessions: u64,
     /// Sessions that no recipient has taken in several attempts.
     pub unmoved_sessions: u64,
+    /// Records and dead letters that only this node has, at the end of an evacuation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unmoved_records: Option<u64>,
 }
 
 impl Stats {
@@ -98,6 +101,7 @@ impl Stats {
             current_sessions: sum_over_loads(current, Load::sessions),
             current_disconnected_sessions: sum_over_loads(current, |load| load.absent),
             unmoved_sessions: sum_over_loads(current, |load| if load.is_stuck { load.absent } else { 0 }),
+            unmoved_records: None,
         }
     }
 }

@@ -164,7 +164,7 @@ async fn plan_sections(admin: &Admin, manifest: Manifest, requester: &Requester,
     let tenants = tenants::plan(admin, &manifest.tenants, plan).await;
     let settings = settings::plan(admin, &manifest.settings, requester, plan).await;
     let users = users::plan(node, manifest.users, &manifest.settings, plan).await?;
-    let (acl, bans) = (acl::plan(node, &manifest.acl, plan), bans::plan(node, &manifest.bans, plan));
+    let (acl, bans) = (acl::plan(node, &manifest.acl, plan), bans::plan(admin, &manifest.bans, plan).await);
     let checked = accounts::declare(&manifest.accounts, &manifest.api_keys, plan);
     let accounts = accounts::plan(admin, checked, requester, plan).await?;
     let checked = declared::check(&manifest.queues, &manifest.streams, plan);
@@ -201,7 +201,7 @@ async fn write_sections(
     tenants.write(admin).await?;
     if let Some(edits) = settings {
         progress::begin_step("settings", 0);
-        changes::apply(admin, edits, requester.clone()).await?;
+        changes::apply(admin, edits, Requester { consent: yes.into(), ..requester.clone() }).await?;
     }
     // The first message of a new user finds its rules, and its rights.
     schemas.write(node).await?;

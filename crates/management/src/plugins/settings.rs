@@ -13,6 +13,7 @@ use super::handle::{ApplyMode, SettingsJob};
 use super::table::{Plugin, ROWS};
 use super::{PluginChange, Plugins, access, enabled_states, run_blocking};
 use crate::exposures::Snapshot;
+use crate::losses::Expiring;
 use crate::settings::history::{Edits, History, apply_edits, edits_between};
 use crate::settings::report::{Fault, Faults, Outcome, Report, SettingEffect, fault_lines};
 
@@ -116,7 +117,7 @@ impl Plugins {
             crate::access::users::configured::with_hidden_passwords(&admin.node, &after, &before.access.users).await;
         report.warnings.extend(security::hidden_passwords(&hidden).map(|finding| finding.to_string()));
         if mode == ApplyMode::DryRun {
-            return Ok(report);
+            return Ok(Report { expiring: Expiring::count(&admin.node, &before, &after).await, ..report });
         }
         if before.layers.cluster != after.layers.cluster {
             save_cluster_values(&after).await.map_err(Fault::list_of_one)?;

@@ -12,11 +12,34 @@ use super::report::{Fault, Faults, Outcome, Report, fault_lines};
 use super::rollout::{self, ChangeRequest};
 use crate::audit::change::{Change, Details};
 use crate::plugins::handle::{ApplyMode, SettingsJob};
-use crate::{Admin, Code, Refusal, Requester, Result};
+use crate::{Admin, Code, Consent, Losses, Refusal, Requester, Result};
 
 /// Changes values for the whole cluster, all or none. The refusal has a line for each fault.
 pub async fn apply(admin: &Admin, edits: EditRequest, requester: Requester) -> Result<Report> {
-    edit_settings(admin, edits, requester, ApplyMode::Apply).await.map_err(refusal_from_faults)
+    let edit = |mode| edit_settings(admin, edits.clone(), requester.clone(), mode);
+    guarded(admin, requester.consent, ApplyMode::Apply, edit).await
+}
+
+/// Runs a change of settings, unless its dry run finds losses that have no consent. A dry run names them in its warnings.
+pub async fn guarded<F: Future<Output = Outcome>>(
+    admin: &Admin,
+    consent: Consent,
+    mode: ApplyMode,
+    run: impl Fn(ApplyMode) -> F,
+) -> Result<Report> {
+    let mut checked = run(ApplyMode::DryRun).await.map_err(refusal_from_faults)?;
+    let losses = losses(admin, &checked).await?;
+    if mode == ApplyMode::DryRun {
+        checked.warnings.extend(losses.into_sentences());
+        return Ok(Report { expiring: None, ..checked });
+    }
+    losses.allow(consent)?;
+    run(mode).await.map_err(refusal_from_faults)
+}
+
+/// Returns the data that a change would delete, from the report of its dry run.
+pub async fn losses(_admin: &Admin, checked: &Report) -> Result<Losses> {
+    checked.expiring.unwrap_or_default().losses()
 }
 
 pub async fn edit_settings(admin: &Admin, request: EditRequest, requester: Requester, mode: ApplyMode) -> Outcome {
@@ -36,7 +59,8 @@ pub async fn edit_settings(admin: &Admin, request: EditRequest, requester: Reque
 /// Reloads the configuration files after each SIGHUP, and writes the result to the log file.
 pub async fn reload_on_sighup(mut hangup: Signal, admin: Arc<Admin>) {
     while hangup.recv().await.is_some() {
-        let (code, answer) = match admin.plugins.run_settings_job(SettingsJob::Reload(ApplyMode::Apply)).await {
+        let reload = |mode| admin.plugins.run_settings_job(SettingsJob::Reload(mode));
+        let (code, answer) = match guarded(&admin, Consent::Missing, ApplyMode::Apply, reload).await {
             // Log rotation also sends SIGHUP, so a reload without changes is normal.
             Ok(report) if report.changes.is_empty() => {
                 tracing::info!("SIGHUP: the files have not changed");
@@ -49,12 +73,10 @@ pub async fn reload_on_sighup(mut hangup: Signal, admin: Arc<Admin>) {
                 report.warnings.iter().for_each(|line| tracing::warn!("{line}"));
                 (0, json!({"data": report}))
             }
-            Err(faults) => {
-                tracing::error!(
-                    why = fault_lines(&faults).join("; "),
-                    "SIGHUP: the files cannot be applied, and nothing has changed"
-                );
-                (Code::BadRequest as u16, json!({"problems": faults}))
+            Err(Refusal { message, details, .. }) => {
+                let why = message.replace('\n', "; ");
+                tracing::error!(why, "SIGHUP: the files cannot be applied, and nothing has changed");
+                (Code::BadRequest as u16, details.into_iter().collect())
             }
         };
         let change = Change {

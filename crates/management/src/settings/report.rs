@@ -6,6 +6,8 @@ use config::{ChangeEffect, Difference, Origin, Problems, Settings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::losses::Expiring;
+
 pub type Outcome = Result<Report, Faults>;
 
 /// The effects of a change of settings.
@@ -24,6 +26,10 @@ pub struct Report {
     pub nodes: Vec<String>,
     /// Members that are down, stopping or cut off. They get the values of the cluster when they are back.
     pub away: Vec<String>,
+    /// Of a dry run that lowers a limit. It travels only between nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub expiring: Option<Expiring>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -114,6 +120,7 @@ impl Report {
         self.needs_restart.extend(other.needs_restart);
         self.warnings.extend(other.warnings);
         self.nodes.extend(other.nodes);
+        self.expiring = self.expiring.into_iter().chain(other.expiring).reduce(Expiring::merge);
     }
 }
 

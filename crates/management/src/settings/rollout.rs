@@ -114,7 +114,8 @@ async fn coordinate_change(admin: &Admin, order: ChangeRequest, author: Author, 
     if let ChangeRequest::Edit(request) = &order {
         check_removed_names_exist(request, &edits, &checked)?;
     }
-    let report = Report { away, dry_run: mode == ApplyMode::DryRun, ..checked };
+    let expiring = checked.expiring.filter(|_| mode == ApplyMode::DryRun);
+    let report = Report { away, dry_run: mode == ApplyMode::DryRun, expiring, ..checked };
     if report.dry_run || edits.is_empty() {
         return Ok(report);
     }

@@ -11,11 +11,11 @@ use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
-use super::sweep::{Sweep, SweepMode, TenantData};
+use super::sweep::TenantData;
 use super::{Tombstone, check_capacity, deletion, find, references, suspension};
 use crate::access::records;
 use crate::plugins::handle::ApplyMode;
-use crate::{Admin, Code, Refusal, Result, Scope, query, query_table, silent};
+use crate::{Admin, Code, Consent, Refusal, Result, Scope, query, query_table, silent};
 
 const DESCRIPTION_BYTES_MAX: usize = 1_024;
 /// The largest value of a limit. JavaScript holds it exactly.
@@ -32,7 +32,6 @@ pub(super) static TURN: Mutex<()> = Mutex::const_new(());
 query_table! {
     /// Replies true once the state of a tenant is in force on the node.
     "ApplyTenant1" ApplyState(name: String, state: Option<TenantState>) -> bool = |admin| apply_local_state(&admin.node, &name, state).await;
-    "TenantData1" CountData(name: String) -> Option<TenantData> = |admin| count_local_data(admin, name).await;
 }
 
 /// A misspelt field is refused, as it would leave a tenant without its limit.
@@ -126,10 +125,15 @@ pub async fn edit(admin: &Admin, name: &str, change: impl FnOnce(Tenant) -> Resu
 }
 
 /// Returns the data that goes, and warnings.
-pub async fn delete(admin: &Admin, name: &str, mode: ApplyMode) -> Result<(TenantDeletion, Vec<String>)> {
+pub async fn delete(
+    admin: &Admin,
+    name: &str,
+    mode: ApplyMode,
+    consent: Consent,
+) -> Result<(TenantDeletion, Vec<String>)> {
     let (node, dry_run) = (&admin.node, mode == ApplyMode::DryRun);
     existing(node, name)?;
-    let data = count_data(admin, name).await?;
+    let (data, losses) = deletion::count(admin, name).await?;
     let staying = deletion::find_references(admin, name).await.into_iter();
     let warnings =
         Vec::from_iter(staying.map(|it| format!("This stays, and keeps the name from being used again: {it}")));
@@ -139,6 +143,7 @@ pub async fn delete(admin: &Admin, name: &str, mode: ApplyMode) -> Result<(Tenan
     let turn = TURN.lock().await;
     let tenant = existing(node, name)?;
     if tenant.state != TenantState::Deleting {
+        losses.allow(consent)?;
         write(node, name, &Tenant { state: TenantState::Deleting, ..tenant }).await?;
     }
     drop(turn);
@@ -187,23 +192,6 @@ async fn await_state(node: &Node, name: &str, state: Option<TenantState>, limit:
         }
     };
     timeout(limit, poll).await.is_ok()
-}
-
-async fn count_data(admin: &Admin, name: &str) -> Result<TenantData> {
-    let count = CountData(name.to_owned());
-    let mut all = None::<TenantData>;
-    for (node, outcome) in query::query_scope_outcomes(admin, Scope::Cluster, deletion::SWEEP_LIMIT, count).await? {
-        match (outcome.ok().flatten(), &mut all) {
-            (None, _) => silent::record_missing_nodes([node]),
-            (Some(data), Some(all)) => all.add_node(&data),
-            (first, None) => all = first,
-        }
-    }
-    all.ok_or_else(Refusal::stopping)
-}
-
-async fn count_local_data(admin: &Admin, name: String) -> Option<TenantData> {
-    Some(Sweep::all(&admin.node, vec![name], SweepMode::Count).await?.into_values().next().unwrap_or_default())
 }
 
 fn existing(node: &Node, name: &str) -> Result<Tenant> {

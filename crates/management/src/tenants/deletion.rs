@@ -14,9 +14,9 @@ use tokio::time::{sleep, timeout};
 use super::changes::TURN;
 use crate::access::records;
 use crate::query::{self, Query};
-use crate::tenants::sweep::{Found, Sweep, SweepMode};
+use crate::tenants::sweep::{Found, Sweep, SweepMode, TenantData};
 use crate::tenants::{TENANTS, TENANTS_MAX, TOMBSTONES, Tombstone, find, references};
-use crate::{Admin, query_table};
+use crate::{Admin, Losses, Refusal, Result, Scope, losses, query_table, silent};
 
 /// Maximum number of tenants in one round.
 const BATCH: usize = 1_000;
@@ -24,7 +24,7 @@ const BATCH: usize = 1_000;
 const PAUSE: Duration = Duration::from_millis(250);
 /// The pause grows up to this one while no deletion completes.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-pub(super) const SWEEP_LIMIT: Duration = Duration::from_secs(60);
+const SWEEP_LIMIT: Duration = Duration::from_secs(60);
 
 query_table! {
     /// Returns those of the tenants that are being deleted.
@@ -32,8 +32,37 @@ query_table! {
     "TenantReferences1" FindReferences(name: String) -> Vec<String> = |admin| references::find(&admin.node, &name);
     /// Returns those of the tenants that the settings name.
     "NamedTenants1" SelectNamed(names: Vec<String>) -> Vec<String> = |admin| references::named_by_settings(&admin.node, names);
+    "TenantData1" CountData(name: String) -> Option<TenantData> = |admin| {
+        losses::catch_up(&admin.node).await?;
+        Some(Sweep::all(&admin.node, vec![name], SweepMode::Count).await?.into_values().next().unwrap_or_default())
+    };
     "SweepTenants1" RemoveData(names: Vec<String>) -> Option<Found> = |admin| remove_local_data(&admin.node, names).await;
 }
+/// Counts the data of a tenant on all running nodes, and returns it with the losses by its deletion.
+pub async fn count(admin: &Admin, name: &str) -> Result<(TenantData, Losses)> {
+    losses::require_quorum(&admin.node).await?;
+    let (mut all, mut uncounted) = (None::<TenantData>, losses::absent_holders(&admin.node).await);
+    for (node, outcome) in
+        query::query_scope_outcomes(admin, Scope::Cluster, SWEEP_LIMIT, CountData(name.to_owned())).await?
+    {
+        match (outcome.ok().flatten(), &mut all) {
+            (None, _) => uncounted.push(node),
+            (Some(data), Some(all)) => all.add_node(&data),
+            (first, None) => all = first,
+        }
+    }
+    silent::record_missing_nodes(uncounted.iter().cloned());
+    let data = all.ok_or_else(Refusal::stopping)?;
+    let counts = [
+        (data.queued_messages, "waiting"),
+        (data.retained_messages, "retained"),
+        (data.delayed_messages, "delayed"),
+        (data.stored_messages, "stored"),
+    ];
+    let add = |losses: Losses, (count, kind)| losses.count(count, &format!("{kind} message(s) of the tenant {name}"));
+    Ok((data, counts.into_iter().fold(Losses::default(), add).uncounted(uncounted)))
+}
+
 /// Runs until the future is dropped.
 pub async fn run(admin: Arc<Admin>) {
     let changed = admin.node.watch_records(&[TENANTS]);
@@ -152,7 +181,7 @@ pub(super) async fn find_references(admin: &Admin, name: &str) -> Vec<String> {
     for (node, outcome) in outcomes.into_iter().chain(status.stopped_nodes.into_iter().map(|node| (node, None))) {
         let unchecked =
             || tombstone.naming_nodes.contains(&node).then(|| format!("a setting of {node}, which does not answer"));
-        found.extend(outcome.and_then(Result::ok).unwrap_or_else(|| unchecked().into_iter().collect()));
+        found.extend(outcome.and_then(|it| it.ok()).unwrap_or_else(|| unchecked().into_iter().collect()));
     }
     found.into_iter().collect()
 }

@@ -14,6 +14,7 @@ use tokio::task::{JoinSet, yield_now};
 
 use crate::access::accounts::former_key_mark;
 use crate::access::records;
+use crate::losses::count_in_shared_groups;
 use crate::refusal::run_blocking;
 use crate::streams::changes::delete_of_tenants;
 use crate::streams::log::{NodeLog, Overview, declarations};
@@ -110,6 +111,12 @@ impl Sweep<'_> {
     }
 
     async fn sessions(&mut self) -> Option<()> {
+        let counted = self.tenants.keys().filter(|_| self.mode == SweepMode::Count).cloned();
+        for name in Vec::from_iter(counted) {
+            let owner = name.clone();
+            let shared = count_in_shared_groups(self.node, move |it| tenant::of(it.identity.client_id) == Some(&owner));
+            self.found.entry(name).or_default().queued_messages += shared.await?;
+        }
         for shard in 0..self.node.shard_count() {
             let mut next = Some(0);
             while let Some(from) = next {
@@ -118,7 +125,7 @@ impl Sweep<'_> {
                     let mut found = Vec::<(Arc<str>, bool, usize)>::new();
                     let next = view.visit_clients(from, |client| {
                         if is_selected(&tenants, client.identity.client_id, client.created_at) {
-                            found.push((client.identity.client_id.into(), client.connected, client.mqueue_len));
+                            found.push((client.identity.client_id.into(), client.connected, client.waiting));
                         }
                     });
                     (found, next)

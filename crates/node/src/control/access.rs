@@ -9,14 +9,14 @@ use crate::shard::message::{ClientCommand, ShardCommand, ShardHandle, home_shard
 impl ControlIo {
     /// Disconnects clients that were banned, and has permissions checked again if they have changed.
     pub(super) fn apply_access_changes(&mut self) {
-        for (kind, who) in self.data.access.take_banned() {
+        for (keeps_sessions, kind, who) in self.data.access.take_banned() {
             tracing::info!(kind = kind.as_str(), who, "banned");
             // For a banned client id, tell only the shard that owns the id, and shard 0, which has the replicated sessions.
             // Flapping detection bans many ids, so this saves many searches.
             let home = (kind == Kind::ClientId).then(|| home_shard_index(&who, self.shards.len()));
             let is_concerned = |(number, _): &(usize, _)| home.is_none_or(|home| [0, home].contains(number));
             for (_, shard) in self.shards.iter().enumerate().filter(is_concerned) {
-                shard.tell(ClientCommand::Ban { kind, who: who.clone() });
+                shard.tell(ClientCommand::Ban { kind, who: who.clone(), keeps_sessions });
             }
         }
         let removed = self.data.access.take_removed_users();

@@ -15,7 +15,7 @@ impl Control {
             let destination = self.machine.destination_of(member.id);
             let own = backlogs.iter().filter(|backlog| Some(backlog.peer) == destination);
             let (bytes, frames) =
-                own.fold(member.waiting, |(bytes, frames), lane| (bytes + lane.bytes, frames + lane.frames));
+                own.clone().fold(member.waiting, |(bytes, frames), lane| (bytes + lane.bytes, frames + lane.frames));
             links.push(Link {
                 node: member.name.to_string(),
                 state: match member.state {
@@ -26,6 +26,7 @@ impl Control {
                 round_trip_ms: None,
                 waiting_bytes: bytes,
                 waiting_frames: frames,
+                waiting_messages: own.map(|lane| lane.messages).sum(),
                 since: member.since,
                 error: disconnection_reason(&member).map(str::to_owned),
             });

@@ -1,13 +1,20 @@
 //! The replicated sessions: their status, and the commands about them.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use broker::replica::{BufferAnswer, BufferOperation, BufferQuery, SessionGroups};
+use broker::streams::log::Query;
 use control::lifecycle;
 use control::replica::{AskReplica, ReplicaMessage, Routes};
+use tokio::time::{Instant, timeout_at};
 
 use super::Node;
 use crate::shard::message::ShardCommand;
 use crate::status::StoredSessions;
+
+/// Time limit for a read through a quorum. It covers an election.
+const QUORUM_LIMIT: Duration = Duration::from_secs(5);
 
 impl Node {
     /// True if the replicated sessions are in twelve groups, of which this node may have only some.
@@ -50,6 +57,25 @@ impl Node {
     /// True if a Raft log exists.
     pub fn has_raft_log(&self) -> bool {
         self.shared.has_raft_log.load(Ordering::Relaxed)
+    }
+
+    /// Waits until the replicas of this node have all that was committed before the call. An empty entry in each session group
+    /// proves that, and changes nothing if it is committed later. Returns false without a quorum. A cluster without a Raft log
+    /// needs half of its members.
+    pub async fn read_through_quorum(&self) -> bool {
+        if !self.has_raft_log() {
+            let status = self.cluster_status().await;
+            return status.running_nodes.len() >= status.stopped_nodes.len();
+        }
+        let (log, deadline) = (self.sink_buffers(), Instant::now() + QUORUM_LIMIT);
+        let propose =
+            |group| log.ask(BufferQuery { group, operation: BufferOperation::Declared(Query::Change(Vec::new())) });
+        for answer in Vec::from_iter(SessionGroups::all(self.is_divided()).iter().map(propose)) {
+            if !matches!(timeout_at(deadline, answer).await, Ok(Ok(BufferAnswer::Declared(_)))) {
+                return false;
+            }
+        }
+        true
     }
 
     /// The bytes that a queue or buffer may have by default: see [`config::queue_room`]. The value follows the nodes of the cluster.

@@ -152,10 +152,13 @@ impl RecordStore {
         self.of_features.clone()
     }
 
-    /// Returns the new bans since the last call that are still in force.
-    pub(crate) fn take_banned(&mut self) -> Vec<(Kind, String)> {
+    /// Returns the new bans since the last call that are still in force, each with its [`auth::Ban::keeps_sessions`].
+    pub(crate) fn take_banned(&mut self) -> Vec<(bool, Kind, String)> {
         let (lists, now) = (self.lists.read(), Clock::epoch().0 / 1_000);
-        self.banned.drain(..).filter(|(kind, who)| lists.is_banned_as(*kind, who, now)).collect()
+        self.banned
+            .drain(..)
+            .filter_map(|(kind, who)| Some((lists.ban(kind, &who, now)?.keeps_sessions, kind, who)))
+            .collect()
     }
 
     pub(crate) fn take_removed_users(&mut self) -> Vec<(Kind, String)> {
@@ -337,7 +340,7 @@ mod tests {
     }
 
     fn ban(until: u64) -> Vec<u8> {
-        let ban = Ban { by: "x".into(), reason: String::new(), at: 1, until: Some(until), by_tenant: false };
+        let ban = Ban { by: "x".into(), reason: String::new(), at: 1, until: Some(until), ..Ban::default() };
         serde_json::to_vec(&ban).expect("JSON")
     }
 
@@ -356,7 +359,7 @@ mod tests {
         let removed = access.write_low_priority(&key, None);
         assert!(first < removed && removed < second, "another node may have written the second ban meanwhile");
         access.apply(&key, second, Some(&ban(u64::MAX)), Origin::Peer);
-        assert_eq!(access.take_banned(), [(Kind::ClientId, "x".to_owned())]);
+        assert_eq!(access.take_banned(), [(false, Kind::ClientId, "x".to_owned())]);
         thread.stop();
     }
 

@@ -83,6 +83,8 @@ pub struct LaneBacklog {
     pub peer: Destination,
     pub bytes: u64,
     pub frames: u64,
+    /// The messages that wait while the peer is unreachable.
+    pub messages: u64,
 }
 
 impl LaneMetrics {
@@ -473,6 +475,7 @@ impl Lanes {
             peer: lane.peer,
             bytes: lane.lane.unacknowledged_bytes() as u64,
             frames: lane.lane.unacknowledged_frames(),
+            messages: lane.queued_for_unreachable_peer(),
         };
         out.map(backlog).collect()
     }

@@ -197,8 +197,8 @@ pub enum ClientCommand {
     Limit { client: String, limits: ClientLimitOverride, reply: Reply<bool> },
     /// Clears the ACL cache of one client or of all. Replies `false` if the given client is not on this shard.
     ClearAclCache { client: Option<String>, reply: Reply<bool> },
-    /// Ends the sessions that a new ban matches.
-    Ban { kind: Kind, who: String },
+    /// Ends the connections that a new ban matches, and their sessions unless it keeps those.
+    Ban { kind: Kind, who: String, keeps_sessions: bool },
     /// Ends a client and its session, because memory is short.
     Evict { client: Arc<str>, reply: Reply<()> },
     /// Returns the clients that use the most memory.

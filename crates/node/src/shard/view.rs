@@ -30,7 +30,11 @@ pub struct ShardView<'a> {
     pub journals: Option<&'a dyn JournalFiles>,
 }
 
-impl ShardView<'_> {
+impl<'a> ShardView<'a> {
+    pub fn list_fields(self, client: &str) -> Option<ClientListFields<'a>> {
+        self.shard.directory().list_fields(client).or_else(|| self.replica?.list_fields(client))
+    }
+
     /// The time as the replicas take it.
     pub fn replica_now(self) -> consensus::Now {
         consensus::Now { at: self.now.0, unix: platform::Clock::epoch().0 }

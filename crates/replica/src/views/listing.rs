@@ -1,6 +1,7 @@
 //! Lists of offline replicated sessions, for operators. No shard has these sessions. Exactly one node lists each session, if
 //! possible the node of its last connection. In a divided cluster that node must be a voter of the session's subgroup.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -30,7 +31,7 @@ const ENDS_A_PROPOSAL: usize = 256;
 struct ListedSession<'a> {
     session: &'a Session,
     facts: ConnectionFacts<'a>,
-    disconnected_at: u64,
+    disconnected_at: Option<u64>,
     /// Number and bytes of the messages queued for the session's shared groups. A group without connected members is counted
     /// for its first member.
     of_groups: (u64, u64),
@@ -44,19 +45,24 @@ impl<'a> ListedSession<'a> {
     fn list_fields(&self) -> ClientListFields<'a> {
         let ListedSession { session, facts, disconnected_at, of_groups } = self;
         let queue = session.queue();
+        let is_member = || session.subscriptions.iter().any(|it| split_shared_filter(&it.filter).is_some());
+        let returned = if queue.shared_group_count() > 0 && is_member() { queue.shared_group_count() } else { 0 };
         ClientListFields {
             identity: ClientIdentity { client_id: &session.id, username: facts.username, peer: facts.peer },
             protocol: Protocol::new(facts.level, Gateway::from_listener_id(facts.listener)),
             zone: facts.zone,
-            connected: false,
+            connected: disconnected_at.is_none(),
             clean_start: facts.clean_start,
             created_at: session.created_at,
             connected_at: facts.connected_at,
-            disconnected_at: Some(*disconnected_at),
+            disconnected_at: *disconnected_at,
             subscriptions: session.subscription_count(),
-            mqueue_len: (queue.backlog.len + of_groups.0) as usize,
+            mqueue_len: (queue.len() + of_groups.0) as usize,
             mqueue_bytes: queue.backlog.bytes + of_groups.1,
             mqueue_dropped: session.dropped.into(),
+            waiting: queue.len().saturating_sub(returned) as usize,
+            is_persistent: true,
+            is_replicated: true,
         }
     }
 
@@ -180,6 +186,17 @@ impl Replicas {
         self.participant_for(id).client(id)
     }
 
+    pub fn list_fields(&self, id: &str) -> Option<ClientListFields<'_>> {
+        self.participant_for(id).find_listed_session(id).map(|listed| listed.list_fields())
+    }
+
+    /// Counts the messages of the shared groups that would have no member left if the matching sessions ended. One node
+    /// answers for each session group. The jobs of declared queues stay.
+    pub fn orphaned_group_messages(&self, matches: impl Fn(&ClientListFields<'_>) -> bool) -> u64 {
+        let counting = self.all_participants().filter(|it| it.lists_sessions_of(NodeKey::from_uuid([0; 16])));
+        counting.map(|participant| participant.orphaned_group_messages(&matches)).sum()
+    }
+
     pub fn client_subscriptions(&self, id: &str) -> Option<Vec<SubscriptionInfo>> {
         self.participant_for(id).client_subscriptions(id)
     }
@@ -279,7 +296,28 @@ impl Replica {
         let queues =
             session.subscriptions.iter().filter_map(|s| work_queues.get(&s.filter).filter(|_| is_first(&s.filter)));
         let of_groups = queues.fold((0, 0), |(len, bytes), queue| (len + queue.len(), bytes + queue.bytes()));
-        Some(ListedSession { session, facts: codec::take(&mut &*session.facts)?, disconnected_at: unix, of_groups })
+        let facts = codec::take(&mut &*session.facts)?;
+        Some(ListedSession { session, facts, disconnected_at: Some(unix), of_groups })
+    }
+
+    fn orphaned_group_messages(&self, matches: impl Fn(&ClientListFields<'_>) -> bool) -> u64 {
+        let Sessions { table, filters, work_queues, declared, .. } = self.sessions();
+        let ends = |session: &Session| {
+            let disconnected_at =
+                if let SessionPresence::Detached { unix, .. } = session.presence { Some(unix) } else { None };
+            let listed = |facts| ListedSession { session, facts, disconnected_at, of_groups: (0, 0) };
+            !session.is_buffer()
+                && codec::take(&mut &*session.facts).is_some_and(|it| matches(&listed(it).list_fields()))
+        };
+        let (mut count, mut members) = (0, BTreeSet::new());
+        for (key, all) in filters.groups.iter().filter(|(key, _)| declared.queue(key).is_none()) {
+            let slots = || all.connected_from(0).chain(all.detached.iter().copied()).map(|member| member.session());
+            if slots().all(|slot| ends(&table[slot])) {
+                count += work_queues.get(key).map_or(0, |queue| queue.len());
+                members.extend(slots());
+            }
+        }
+        count + members.into_iter().map(|slot| table[slot].queue().shared_group_count()).sum::<u64>()
     }
 
     fn find_listed_session(&self, id: &str) -> Option<ListedSession<'_>> {
@@ -320,8 +358,8 @@ impl Replica {
 
     fn client(&self, id: &str) -> Option<ClientInfo> {
         let listed = self.find_listed_session(id)?;
-        let ClientListFields { protocol, mqueue_len, mqueue_bytes, mqueue_dropped, .. } = listed.list_fields();
-        let ListedSession { session, facts, disconnected_at, .. } = listed;
+        let ClientListFields { protocol, mqueue_bytes, mqueue_dropped, .. } = listed.list_fields();
+        let ListedSession { session, facts, disconnected_at, of_groups } = listed;
         Some(ClientInfo {
             client_id: id.to_owned(),
             username: facts.username.map(str::to_owned),
@@ -335,7 +373,7 @@ impl Replica {
             connected: false,
             created_at: session.created_at,
             connected_at: facts.connected_at,
-            disconnected_at: Some(disconnected_at),
+            disconnected_at,
             clean_start: facts.clean_start,
             keepalive: facts.keepalive,
             expiry_interval: session.rules.expiry,
@@ -343,7 +381,7 @@ impl Replica {
             subscriptions_max: 0,
             inflight: session.queue().window.len(),
             inflight_max: 0,
-            mqueue_len,
+            mqueue_len: (session.queue().backlog.len + of_groups.0) as usize,
             mqueue_bytes,
             mqueue_max: session.queue_limits().count_max() as usize,
             mqueue_dropped,

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use config::secrets::redacted_value;
 use management::Admin;
-use management::settings::changes::{edit_settings, refusal_from_faults};
+use management::settings::changes::{edit_settings, guarded, refusal_from_faults};
 use management::settings::edits::EditRequest;
 use management::settings::history::{ChangeRecord, Edit, History};
-use management::settings::report::{Fault, Outcome};
+use management::settings::report::Fault;
 use management::settings::rollout::{self, ChangeRequest};
 use management::settings::undo::check_undo;
 use schemars::JsonSchema;
@@ -81,7 +81,8 @@ pub(super) async fn change(admin: &Admin, request: Request) -> Result<Answer> {
         ))),
     };
     let edits = EditRequest { set: set.into_iter().map(text).collect::<Result<_>>()?, unset, remove };
-    outcome_to_answer(edit_settings(admin, edits, request.requester(), dry_run.into()).await)
+    let edit = |mode| edit_settings(admin, edits.clone(), request.requester(), mode);
+    Answer::data(&guarded(admin, request.consent(), dry_run.into(), edit).await?)
 }
 
 pub(super) async fn undo(admin: &Admin, request: Request) -> Result<Answer> {
@@ -90,12 +91,14 @@ pub(super) async fn undo(admin: &Admin, request: Request) -> Result<Answer> {
         let checked = check_undo(&History::of_node(&admin.node), id.as_deref(), &admin.node.settings());
         id = Some(checked.map_err(refusal_from_faults)?);
     }
-    outcome_to_answer(rollout::submit_change(admin, ChangeRequest::Undo(id), request.account, dry_run.into()).await)
+    let undo = |mode| rollout::submit_change(admin, ChangeRequest::Undo(id.clone()), request.account.clone(), mode);
+    Answer::data(&guarded(admin, request.consent(), dry_run.into(), undo).await?)
 }
 
 pub(super) async fn reload(admin: &Admin, request: Request) -> Result<Answer> {
     let ReloadBody { dry_run } = request.body()?;
-    outcome_to_answer(rollout::reload(admin, request.scope(), dry_run.into()).await)
+    let reload = |mode| rollout::reload(admin, request.scope(), mode);
+    Answer::data(&guarded(admin, request.consent(), dry_run.into(), reload).await?)
 }
 
 pub(super) async fn history(admin: &Admin, _: Request) -> Result<Answer> {
@@ -115,8 +118,4 @@ pub(super) async fn history(admin: &Admin, _: Request) -> Result<Answer> {
         changes: edits.into_iter().map(value).collect(),
     };
     Answer::data(&history.0.iter().rev().cloned().map(row).collect::<Vec<_>>())
-}
-
-fn outcome_to_answer(outcome: Outcome) -> Result<Answer> {
-    Answer::data(&outcome.map_err(refusal_from_faults)?)
 }

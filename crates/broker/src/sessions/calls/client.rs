@@ -107,6 +107,27 @@ impl Client {
         }
     }
 
+    pub(crate) fn outlives_its_node(&self) -> bool {
+        self.is_replicated()
+    }
+
+    /// See [`model::ClientListFields::waiting`].
+    pub(crate) fn waiting_count(&self) -> usize {
+        let queued = self.mailbox.total_queued();
+        match &self.state {
+            _ if self.expiry == 0 => 0,
+            State::Connected { session, .. }
+                if self.is_replicated() && self.subscriptions().iter().any(|it| it.group().is_some()) =>
+            {
+                let sent = session.inflight_entries().filter(|entry| entry.options().tag == 0).count();
+                sent + queued - self.mailbox.iter().filter(|queued| queued.group != 0).count()
+            }
+            State::Connected { session, .. } => queued + session.inflight_count(),
+            State::Disconnected(kept) => queued + kept.inflight.len(),
+            State::InTransit(_) => queued,
+        }
+    }
+
     /// Total bytes of the queued and inflight messages of the client.
     pub(in crate::sessions) fn kept_bytes(&self) -> usize {
         let bytes = |inflight: &InflightState| inflight.messages().map(|m| m.as_bytes().len()).sum::<usize>();

@@ -626,12 +626,9 @@ fn a_ban_also_ends_a_client_that_waits_for_its_session() {
     let waits = harness.connect(1, "x", PERSISTENT);
     harness.got(other);
     let m = &mut harness.machines[1];
-    m.shard.disconnect_banned_clients(
-        None,
-        |client| client.client_id == "x" || client.client_id == "y",
-        Now(0),
-        &mut m.driver,
-    );
+    for id in m.shard.refuse_banned_clients(None, |client| ["x", "y"].contains(&client.client_id), &mut m.driver) {
+        m.shard.kick(&id, Now(0), &mut m.driver);
+    }
     assert_eq!(harness.got(waits), ["CONNACK banned"]);
     assert_eq!(harness.closed(waits), Some(ConnectionEndCause::Refused(Reason::Banned)));
     assert_eq!(harness.got(other), ["DISCONNECT administrative_action"]);
@@ -647,7 +644,9 @@ fn a_ban_applies_to_the_user_name_of_a_waiting_client_unless_its_zone_has_no_ban
     harness.zone.enable_ban = false;
     let stays = harness.connect(1, "y", joe);
     let m = &mut harness.machines[1];
-    m.shard.disconnect_banned_clients(None, |client| client.username == Some("joe"), Now(0), &mut m.driver);
+    for id in m.shard.refuse_banned_clients(None, |client| client.username == Some("joe"), &mut m.driver) {
+        m.shard.kick(&id, Now(0), &mut m.driver);
+    }
     assert_eq!(harness.got(waits), ["CONNACK banned"]);
     assert_eq!(harness.closed(stays), None);
 }

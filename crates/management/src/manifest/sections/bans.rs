@@ -42,8 +42,8 @@ fn to_ban(entry: &BanEntry, plan: &mut Plan) -> std::result::Result<(EntryKey, N
     plan.declare(&key).map(|()| (key, named))
 }
 
-pub fn plan(node: &Node, entries: &[BanEntry], plan: &mut Plan) -> Writes {
-    let mut written = Vec::new();
+pub async fn plan(admin: &crate::Admin, entries: &[BanEntry], plan: &mut Plan) -> Writes {
+    let (node, mut written) = (&admin.node, Vec::new());
     for (key, mut named) in check(entries, plan) {
         let (known, ban) = (bans::find(node, named.kind, &named.who), &mut named.ban);
         let fields = match &known {
@@ -61,6 +61,7 @@ pub fn plan(node: &Node, entries: &[BanEntry], plan: &mut Plan) -> Writes {
             written.push(named);
         }
     }
+    plan.report.needs_yes.extend(bans::count_losses(admin, &mut written).await.0);
     let exists = |key: &EntryKey| Kind::parse(&key.2).and_then(|kind| bans::find(node, kind, &key.1)).is_some();
     let removed = plan.removals(SECTION, exists).into_iter().filter_map(|key| Some((Kind::parse(&key.2)?, key.1)));
     let removed = Vec::from_iter(removed);

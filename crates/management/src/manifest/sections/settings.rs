@@ -9,7 +9,7 @@ use crate::manifest::backlog::Buffer;
 use crate::manifest::owners::{EntryKey, Section};
 use crate::manifest::plan::Plan;
 use crate::plugins::handle::ApplyMode;
-use crate::settings::changes::edit_settings;
+use crate::settings::changes::{edit_settings, losses};
 use crate::settings::edits::EditRequest;
 use crate::settings::history::History;
 use crate::settings::report::{SettingEffect, fault_lines};
@@ -59,6 +59,10 @@ pub async fn plan(
     plan.endangered_buffers.extend(shrinks.chain(&edits.unset).filter(is_limit).filter_map(|key| buffer_of(key)));
     match edit_settings(admin, edits.clone(), requester.clone(), ApplyMode::DryRun).await {
         Ok(report) => {
+            match losses(admin, &report).await {
+                Ok(losses) => plan.report.needs_yes.extend(losses.0),
+                Err(refusal) => plan.add_problem(SECTION, None, "", refusal.message),
+            }
             for change in report.changes {
                 match (change.effect, change.by) {
                     (SettingEffect::Restart, _) => plan.warn(format!("{} needs a restart of the nodes", change.name)),

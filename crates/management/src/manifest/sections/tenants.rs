@@ -68,6 +68,10 @@ pub async fn plan(admin: &Admin, entries: &[TenantEntry], plan: &mut Plan) -> Wr
         plan.report
             .needs_yes
             .push(format!("the tenant {name} is deleted with all its data and logins, also those of other sets"));
+        match crate::tenants::deletion::count(admin, name).await {
+            Ok((_, losses)) => plan.report.needs_yes.extend(losses.0),
+            Err(refusal) => plan.add_problem(SECTION, None, "", refusal.message),
+        }
         all.remove(name);
     }
     all.extend(entries.iter().map(|entry| entry.name.clone()));
@@ -93,7 +97,7 @@ impl Writes {
     pub async fn remove(&self, admin: &Admin) -> Result<()> {
         progress::begin_step("deleting tenants", self.removed.len());
         for EntryKey(_, name, ..) in &self.removed {
-            tenants::delete(admin, name, ApplyMode::Apply).await?;
+            tenants::delete(admin, name, ApplyMode::Apply, crate::Consent::Given).await?;
             progress::advance();
         }
         Ok(())

@@ -204,15 +204,23 @@ impl Worker {
                 shard.clear_acl_cache(client.as_deref());
                 send_reply(reply, client.is_none_or(|client| shard.directory().client(&client).is_some()));
             }
-            ClientCommand::Ban { kind, who } => {
+            ClientCommand::Ban { kind, who, keeps_sessions } => {
                 let client_id = (kind == Kind::ClientId).then_some(&*who);
                 let Ok(target) = BanTarget::parse(kind, &who) else { return };
                 let is_banned =
                     |it: &broker::ClientIdentity<'_>| target.matches(it.client_id, it.username, it.peer.ip());
-                shard.disconnect_banned_clients(client_id, is_banned, now, fx);
+                for id in shard.refuse_banned_clients(client_id, is_banned, fx) {
+                    if keeps_sessions {
+                        shard.disconnect_client(&id, now, fx);
+                    } else {
+                        shard.kick(&id, now, fx);
+                    }
+                }
                 if let Some(replica) = replica {
                     shard.drop_banned_wills(|| replica.withdraw_banned_wills(client_id, is_banned), fx);
-                    replica.end_banned_sessions(client_id, is_banned);
+                    if !keeps_sessions {
+                        replica.end_banned_sessions(client_id, is_banned);
+                    }
                 }
             }
             ClientCommand::Evict { client, reply } => {

@@ -308,6 +308,7 @@ impl Worker {
         let now = self.effects.epoch.0;
         let ban = Ban {
             by_tenant: false,
+            keeps_sessions: true,
             by: "flapping detector".to_owned(),
             reason: "flapping is detected".to_owned(),
             at: now / 1_000,

@@ -1,0 +1,85 @@
+//! A change of the members asks nothing. It hands over what it can, and names the rest.
+
+use super::*;
+use crate::rules::column;
+use crate::rules::receiver::Receiver;
+
+/// Lets records wait on a node, for a server that is away.
+fn queue_records(node: &Node, delivery: &str) -> std::sync::Arc<Receiver> {
+    let receiver = Receiver::start();
+    receiver.answer_with(503);
+    data(node, "POST resources", json!({"id": "web", "type": "web_hook", "config": {"url": receiver.url}}));
+    let actions = json!([{"name": "data_to_webserver", "params": {"$resource": "web", "delivery": delivery}}]);
+    data(node, "POST rules", json!({"id": "r", "rawsql": r#"SELECT * FROM "records/#""#, "actions": actions}));
+    publish(node, "records");
+    until("the records wait", || column(&get(node, "buffers"), "queued").as_array().unwrap().contains(&json!(COUNT)));
+    receiver
+}
+
+#[test]
+fn a_removed_node_hands_over_what_it_can() {
+    let nodes = cluster(2, "memory");
+    let (stays, goes) = (&nodes[0], &nodes[1]);
+    let _receiver = queue_records(goes, "best_effort");
+    leave_session(goes, "away", "t/#");
+    let mut silent = goes.connect("silent").expiry(600).open();
+    silent.subscribe("t/#", 1).acknowledge_by_hand();
+    publish(goes, "t");
+    let held = json!({"clients": 1, "sessions": 2, "messages": 14, "delayed": 0, "records": 7});
+    becomes(held, || get(stays, &format!("cluster/losses?node={}", goes.name)));
+
+    let said = stays.ctl(&["cluster", "force-leave", &goes.name]);
+    assert!(said.ok().starts_with("Remove the node from cluster successfully.\nCluster status:"), "{said:?}");
+    assert!(said.ok().ends_with("]\n7 waiting messages are deleted.\n1 persistent session is deleted."), "{said:?}");
+    assert_eq!(count_in_session(stays, "away"), Some(COUNT));
+    assert_eq!(column(&get(stays, "buffers"), "queued"), json!([COUNT]));
+}
+
+#[test]
+fn the_messages_for_a_lost_node_are_named_by_its_removal() {
+    for autoclean in ["5m", "8s"] {
+        let nodes = cluster_with(2, |node| {
+            node.set("mqtt.session_durability", "local");
+            node.set("cluster.autoclean", autoclean);
+        });
+        let (stays, goes) = (&nodes[0], &nodes[1]);
+        leave_session(goes, "away", "t/#");
+        stays.routes("t/#", goes);
+        goes.signal("STOP");
+        publish(stays, "t");
+        stays.sees(&[stays], &[goes]);
+        if autoclean == "5m" {
+            stays.ctl(&["cluster", "force-leave", &goes.name]).has("7 waiting messages are deleted").ok();
+        }
+        until("the log has the number", || {
+            stays.console().lines().any(|line| line.contains("node_gone") && line.contains('7'))
+        });
+    }
+}
+
+#[test]
+fn a_join_names_only_what_does_not_come_along() {
+    let (target, node) = (&cluster(1, "quorum")[0], &cluster(1, "quorum")[0]);
+    let _receiver = queue_records(node, "at_least_once");
+    leave_session(node, "away", "t/#");
+    publish(node, "t");
+    node.client("publisher").retain("state", "x");
+    let plan = data(node, "POST cluster/join", json!({"node": target.name, "dry_run": true}));
+    assert_eq!([&plan["messages"], &plan["records"]], [0, 0]);
+    assert_eq!(get(node, "cluster/losses")["sessions"], 0);
+
+    let lost = "]\n1 retained message is deleted.\n7 replicated records stay unsent until the cluster has a rule with their ids.";
+    let said = node.ctl(&["cluster", "join", &target.name]);
+    assert!(said.ok().ends_with(lost), "{said:?}");
+    until("the session has come along", || count_in_session(target, "away") == Some(COUNT));
+}
+
+#[test]
+fn a_drained_node_with_records_is_not_empty() {
+    let node = &cluster(1, "memory")[0];
+    let receiver = queue_records(node, "best_effort");
+    node.ctl(&["rebalance", "start", "--evacuation", "--wait-health-check", "1", "--wait-takeover", "1"]).ok();
+    node.ctl(&["rebalance", "wait"]).has("7 records could not move").fails();
+    receiver.answer_with(200);
+    until("the node is empty", || node.ctl(&["rebalance", "wait"]).code == 0);
+}
