@@ -11,8 +11,8 @@ const read = (/** @type {string} */ file) => readFileSync(new URL(file, crates),
 /** Beginnings of the paths whose sentences the dashboard shows. Each file that raises an alarm counts too. */
 const SOURCES = `
   admin/src/api/doctor admin/src/api/draining admin/src/api/explain admin/src/api/history admin/src/api/settings/
-  admin/src/api/login_keys auth/src/login_key admin/src/access/people sso/src/
-  admin/src/draining/options admin/src/settings/ admin/src/sources auth/src/acl_file auth/src/authentication
+  management/src/access/login_keys auth/src/login_key management/src/access/people sso/src/
+  management/src/draining/options management/src/settings/ management/src/auth_sources auth/src/acl_file auth/src/authentication
   auth/src/authorization auth/src/back_end/ auth/src/explain auth/src/lists/bans.rs auth/src/lists/table
   auth/src/lists/user_file auth/src/methods/http.rs auth/src/methods/jwt/key_set auth/src/named auth/src/sources
   model/src/drops config/src/cluster_values config/src/difference config/src/pattern config/src/problem

@@ -120,6 +120,7 @@ mod traces;
 mod upgrade;
 mod viewer_secrets;
 mod views;
+mod ways_in;
 mod web_hooks;
 mod web_logins;
 mod wire;

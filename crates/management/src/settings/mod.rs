@@ -1,4 +1,4 @@
-//! The data of changes of settings (ADR 0047). `api/settings/` takes a change through the cluster, and `plugins/settings.rs` applies it
+//! The data of changes of settings (ADR 0047). `rollout.rs` takes a change through the cluster, and `plugins/settings.rs` applies it
 //! in one node.
 
 pub mod changes;
