@@ -194,11 +194,9 @@ fn a_loss_needs_yes() {
     receiver.answer_with(503);
     node.connect("bond").login("bond", "007").open().publish("readings/1", "waits", 1);
     let no_rule = text.split("rules:").next().unwrap();
-    let renamed = text.replace("id: store", "id: save");
-    let weaker = text.replace("at_least_once", "best_effort");
-    for changed in [no_rule, &renamed] {
-        apply(&node, "cluster", changed, &["--prune"]).has("has waiting records").fails();
-    }
+    let (shorter, weaker) =
+        (text.replace("delivery:", "request_ttl: 1s, delivery:"), text.replace("at_least_once", "best_effort"));
+    apply(&node, "cluster", &shorter, &[]).has("up to 1 records of the buffer store/").fails();
     apply(&node, "cluster", &weaker, &[]).ok();
     receiver.answer_with(200);
     receiver.gets(&["200 POST", "waits"]);
@@ -304,7 +302,7 @@ rules: [{id: r, rawsql: SELECT * FROM "t", actions: [{name: data_to_webserver, p
 }
 
 #[test]
-fn a_removed_rule_leaves_no_buffer_of_an_earlier_version() {
+fn a_removed_resource_leaves_no_buffer_of_an_earlier_version() {
     let node = started();
     let text = CLUSTER.replace("URL", "http://127.0.0.1:9");
     let queued = || node.json(&["buffers", "list"]).as_array().unwrap().iter().any(|it| it["queued"] != 0);
@@ -313,5 +311,8 @@ fn a_removed_rule_leaves_no_buffer_of_an_earlier_version() {
     until("the record waits", queued);
     apply(&node, "cluster", &text.replace("at_least_once", "best_effort"), &["--yes"]).ok();
     apply(&node, "cluster", text.split("rules:").next().unwrap(), &["--prune", "--yes"]).has("- rules").ok();
+    assert!(queued());
+    apply(&node, "cluster", text.split("resources:").next().unwrap(), &["--prune"]).has("1 records").fails();
+    apply(&node, "cluster", text.split("resources:").next().unwrap(), &["--prune", "--yes"]).has("- resources").ok();
     node.logs("A buffer is deleted with its records");
 }

@@ -241,7 +241,7 @@ fn refused_messages_become_dead_letters_and_a_hanging_broker_loses_none() {
         );
         bridges(&node, "dead-letters b").has(cause).has("  largelarge");
         node.ctl(&["buffers", "dead-letters", "bridge:b"]).has(cause).has("t/open  largelarge");
-        bridges(&node, "dead-letters b delete").ok();
+        bridges(&node, "dead-letters b delete --yes").ok();
     }
     reload(&node, &lines("b", node.port(6), "forwards = t/#; retry_interval = 1s"));
     broker.signal("STOP");

@@ -1,5 +1,7 @@
 //! A user, ACL rule, ban, account or tenant gets the same verdict, whichever way it comes in. `rules/ways_in.rs` has the rules.
 
+mod rules;
+
 use std::fs;
 
 use serde_json::{Value, json};

@@ -268,7 +268,7 @@ fn a_refused_event_is_a_dead_letter_that_can_be_sent_again_over_tls() {
     use_path("/400");
     is_refused("deleted");
     assert!(letters()[0]["error"].as_str().unwrap().contains("400"));
-    rest(&node, "DELETE /web_hook/dead_letters", Value::Null);
+    rest(&node, "DELETE /web_hook/dead_letters?yes=true", Value::Null);
     is_refused("resent");
     use_path("/");
     rest(&node, "POST /web_hook/dead_letters/resend", Value::Null);

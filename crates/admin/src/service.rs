@@ -111,6 +111,7 @@ impl Service {
             boxed_local(follow_first_password(admin.clone())),
             boxed_local(admin.rules.clone().run_apply_loop()),
             boxed_local(management::rule_engine::rollout::admit_clients_after_joins(admin.clone())),
+            boxed_local(management::rule_engine::backlog::end_empty_buffers(admin.clone())),
             boxed_local(management::rule_engine::rules_file::run(admin.clone())),
             boxed_local(management::cluster_files::run(admin.clone())),
             boxed_local(management::access::people::end_outdated_sessions(admin.clone())),

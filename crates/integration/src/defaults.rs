@@ -73,6 +73,17 @@ impl Resource {
 }
 
 impl Params {
+    /// Returns the names of the parameters that differ in `new`. A default counts like its value.
+    pub fn changed_names(&self, new: &Params, fields: &[Field]) -> Vec<String> {
+        let [old, new] = [self, new].map(|params| params.complete(fields).unwrap_or_else(|_| params.clone()));
+        let names = new.0.keys().chain(old.0.keys().filter(|name| !new.0.contains_key(*name)));
+        let differs = |name: &&String| {
+            old.0.get(*name) != new.0.get(*name)
+                && (old.scalar(name) != new.scalar(name) || new.scalar(name).is_empty())
+        };
+        names.filter(differs).cloned().collect()
+    }
+
     /// Removes the defaults that a request only repeats from the answer `shown`.
     pub fn remove_shown_defaults(&mut self, stored: &Params, shown: &Params) {
         let (delivery, is_promised) = (self.0.get("delivery").cloned(), self.is_at_least_once());

@@ -137,7 +137,9 @@ impl Rule {
         ];
         for is_heir in tests {
             for_each_action_mut(&mut self.actions, &mut |new| {
-                let found = free.iter().position(|old| old.name == new.name && is_heir(old, new));
+                // Another shared action must not get the records of the one that it replaces.
+                let is_other = |old: &Action| old.shared_id().zip(new.shared_id()).is_some_and(|(old, new)| old != new);
+                let found = free.iter().position(|old| old.name == new.name && !is_other(old) && is_heir(old, new));
                 if let Some(at) = found.filter(|_| new.id.is_empty()) {
                     new.id = free.remove(at).id.clone();
                 }

@@ -10,6 +10,7 @@
 
 mod alarms;
 mod attempts;
+mod contents;
 mod disk;
 mod driver;
 mod gate;
@@ -43,6 +44,7 @@ use tokio::task::JoinHandle;
 
 pub use alarms::AlarmSubject;
 use alarms::{Alarms, SetAlarm};
+pub use contents::{Backlog, Contents};
 pub(crate) use disk::replace_disk_buffer;
 use driver::{CLOSE_MS, Driver};
 pub use futures_util::future::BoxFuture;

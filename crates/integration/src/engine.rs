@@ -54,6 +54,7 @@ use runner::RuleRunner;
 pub use check::{InvalidRule, check_resource, check_resource_change, check_rule, check_shared_action};
 pub use failed_sql::SQL_BUFFER;
 pub use preview::{ActionPreview, Sent};
+pub use rule::DropLimits;
 pub use sample::capture_event;
 pub use status::{ActionMetrics, ResourceStatus, RuleMetrics, RuleStatus};
 
@@ -154,22 +155,9 @@ impl Engine {
         deletion.await.unwrap_or(0)
     }
 
-    /// Deletes the Raft log buffers of a rule's actions, except for the actions in `kept`. Call this only at an operator's
-    /// request, because a node also loses its rules when it changes its cluster.
-    pub async fn delete_buffers(&self, rule_id: &str, kept: Vec<String>) -> Result<(), String> {
-        let id = rule_id.to_owned();
-        let keeps_failed_sql = self.rule(rule_id).is_some_and(|rule| rule.failed_sql.is_some());
-        let is_gone = move |name: &str| {
-            (name.strip_prefix(SQL_BUFFER) == Some(&id) && !keeps_failed_sql)
-                || name.rsplit_once('/').is_some_and(|(rule, action)| rule == id && kept.iter().all(|id| id != action))
-        };
-        let deleted = self.delivery.delete_replicated(is_gone).await;
-        if let records @ 1.. =
-            deleted.map_err(|why| format!("The rule is changed, but its former buffers remain: {why}"))?
-        {
-            tracing::warn!(rule = rule_id, records, "A buffer is deleted with its records");
-        }
-        Ok(())
+    /// True if the next list of rules belongs to another cluster than the running rules.
+    pub fn has_changed_cluster(&self) -> bool {
+        self.was_wiped.load(Ordering::Relaxed)
     }
 
     /// Closes the connections of a resource, reads its files again, and checks it. `None` if there is no such resource.

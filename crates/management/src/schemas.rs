@@ -1,23 +1,20 @@
-//! The schemas of payloads as the REST API, manifests and exports have them, and the checks of a change (ADR 0156).
+//! The schemas of payloads as the REST API, manifests and exports have them (ADR 0156).
 
+pub mod draft;
 pub mod export;
 
 use std::collections::BTreeMap;
 
 use ::schemas::{Definition, Format, Registry, Schema};
-use integration::definition::Rule;
-use integration::schemas::{SCHEMAS, Schemas};
+use integration::schemas::Schemas;
 use mqtt::tenant;
-use node::{Node, RecordMap, RecordWrite};
+use node::{Node, RecordMap};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::refusal::Mistake;
 
 const NAME_BYTES_MAX: usize = 64;
-/// The limits of the platform, and of each tenant. A node compiles all schemas when it starts.
-const COUNT_MAX: [usize; 2] = [1_000, 50];
-const BYTES_MAX: [usize; 2] = [16 << 20, 1 << 20];
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -47,9 +44,6 @@ pub enum SchemaType {
     Cbor,
 }
 
-/// The definitions by their qualified names.
-pub type Definitions = BTreeMap<String, Definition>;
-
 impl SchemaEntry {
     pub fn new(stored_name: &str, Definition { format, files, message, topic }: Definition) -> SchemaEntry {
         let (name, tenant) = (tenant::device_name(stored_name).to_owned(), tenant::of(stored_name).map(str::to_owned));
@@ -73,65 +67,14 @@ impl SchemaEntry {
     }
 }
 
-pub fn decode_records(all: &RecordMap) -> Definitions {
-    all.iter().filter_map(|(name, value)| Some((name.to_string(), serde_json::from_slice(value).ok()?))).collect()
-}
-
-pub fn definitions(node: &Node) -> Definitions {
-    decode_records(&node.records(SCHEMAS).all())
-}
-
-pub fn record_write(name: &str, definition: Option<&Definition>) -> RecordWrite {
-    (SCHEMAS.key(name), definition.and_then(|it| serde_json::to_vec(it).ok()))
-}
-
-/// Checks the limits of the owner of this schema.
-pub fn check_limits(name: &str, all: &Definitions) -> Result<(), Mistake> {
-    let owner = tenant::of(name);
-    let own = all.iter().filter(|(other, _)| tenant::of(other) == owner);
-    let bytes: usize = own.clone().flat_map(|(_, it)| it.files.values()).map(String::len).sum();
-    let [count_max, bytes_max] = [COUNT_MAX, BYTES_MAX].map(|limits| limits[usize::from(owner.is_some())]);
-    let why = || ("", format!("the limit is {count_max} schemas, with {} MB in all", bytes_max >> 20));
-    (own.count() <= count_max && bytes <= bytes_max).then_some(()).ok_or_else(why)
-}
-
-/// A rule, as far as the checks of schemas need it.
-#[derive(Clone, Copy)]
-pub struct RuleText<'a> {
-    pub id: &'a str,
-    pub sql: &'a str,
-    pub dialect: rules::Dialect,
-    /// Its position in a manifest, if that adds or changes it.
-    pub changed_at: Option<usize>,
-}
-
-impl<'a> From<&'a Rule> for RuleText<'a> {
-    fn from(rule: &'a Rule) -> Self {
-        RuleText { id: &rule.id, sql: &rule.rawsql, dialect: rule.dialect, changed_at: None }
-    }
-}
-
-/// Returns the first of these rules that would fail without a schema of the platform, or without the message type that it names.
-pub fn broken_rule<'a>(
-    name: &str,
-    new: Option<&Schema>,
-    mut rules: impl Iterator<Item = RuleText<'a>>,
-) -> Option<String> {
-    rules.find_map(|RuleText { id, sql, dialect, .. }| {
-        let statement = sql.contains(name).then(|| rules::Statement::compile_in(dialect, sql).ok())??;
-        let mut uses = statement.schemas().iter().filter(|(own, _)| own == name);
-        let why = uses.find_map(|(_, message)| match new {
-            None => Some(format!("it names the schema {name}")),
-            Some(schema) => schema.codec(message.as_deref()).err(),
-        });
-        why.map(|why| format!("the rule {id} would fail: {why}"))
-    })
+/// Decodes records, and returns each with its qualified name.
+pub fn entries(all: &RecordMap) -> impl Iterator<Item = (&str, SchemaEntry)> {
+    all.iter().filter_map(|(name, value)| Some((&**name, SchemaEntry::new(name, serde_json::from_slice(value).ok()?))))
 }
 
 /// Says so unless the platform or a tenant has a schema of this name, and whether one has a similar name.
-pub fn missing<'a>(name: &str, all: impl Iterator<Item = &'a String>) -> Option<(String, bool)> {
-    let (names, why) =
-        (Vec::from_iter(all.map(|it| tenant::device_name(it))), format!("there is no schema {name:.64}"));
+pub fn missing<'a>(name: &str, all: impl Iterator<Item = &'a str>) -> Option<(String, bool)> {
+    let (names, why) = (Vec::from_iter(all.map(tenant::device_name)), format!("there is no schema {name:.64}"));
     (!names.contains(&name)).then(|| match config::nearest_word(name, names.iter().copied()) {
         Some(near) => (format!("{why}; did you mean `{near}`?"), true),
         None => (why, false),
@@ -145,7 +88,7 @@ pub fn rule_warnings(node: &Node, registry: &Registry, sql: &str, dialect: rules
     let statement = sql.contains("schema_").then(|| rules::Statement::compile_in(dialect, sql).ok()).flatten();
     let fault = |(name, message): &(String, Option<String>)| match registry.0.get(name) {
         Some(schema) => schema.codec(message.as_deref()).err(),
-        None => missing(name, registry.0.keys()).map(|(why, _)| why),
+        None => missing(name, registry.0.keys().map(String::as_str)).map(|(why, _)| why),
     };
     statement
         .iter()

@@ -99,7 +99,7 @@ fn a_full_buffer_holds_its_publishers_until_it_has_room() {
 }
 
 #[test]
-fn a_buffer_that_stays_full_refuses_messages_and_goes_with_its_rule() {
+fn a_buffer_that_stays_full_refuses_messages_until_its_rule_goes() {
     let node = &quorum_with(1, |node| node.set("mqtt.session_quorum_wait", "60s"))[0];
     posting(node, 503, json!({"max_buffer_bytes": "64KB"}));
     let copy = json!({"name": "republish", "params": {"target_topic": "t", "target_qos": 1}});
@@ -117,8 +117,10 @@ fn a_buffer_that_stays_full_refuses_messages_and_goes_with_its_rule() {
     until("an alarm says why", || has_alarm(node, "messages_refused/buffer_full"));
     assert!(node.retained().iter().all(|line| !line.contains("copied")));
     data(node, "DELETE rules/r", Value::Null);
-    assert_eq!(replica(node)["queued"], 0);
     client.publish("t", "end", 1);
+    assert_eq!(replica(node)["queued"], 1);
+    data(node, "DELETE resources/web?yes=true", Value::Null);
+    assert_eq!(replica(node)["queued"], 0);
     assert_eq!(watcher.lines_until("end"), [""; 0]);
 }
 
@@ -142,7 +144,7 @@ fn dead_letters_outlive_a_crash_and_are_sent_again_after_a_correction() {
     receiver.answer_with(422);
     publish(node, 1..=1);
     becomes(json!(1), || total(node, "dead_letters"));
-    assert_eq!(data(node, "DELETE rules/r/dead_letters", Value::Null)["count"], 1);
+    assert_eq!(data(node, "DELETE rules/r/dead_letters?yes=true", Value::Null)["count"], 1);
     becomes(json!(0), || replica(node)["queued"].clone());
 }
 
@@ -321,7 +323,7 @@ fn a_command_deletes_the_buffer_of_a_removed_bridge_or_web_hook() {
     set_web_hook(&nodes[0], &format!("http://{closed}"));
     change(&nodes[0], "load", "emqx_web_hook").ok();
     publish(&nodes[0], 1..=3);
-    let delete = |name: &str| nodes[1].ctl(&["buffers", "delete", name]);
+    let delete = |name: &str| nodes[1].ctl(&["buffers", "delete", name, "--yes"]);
     for name in ["bridge:far", "web_hook"] {
         delete(name).has("still uses").has(&nodes[0].name).fails();
     }
@@ -329,6 +331,7 @@ fn a_command_deletes_the_buffer_of_a_removed_bridge_or_web_hook() {
 
     configure(&nodes[0], "emqx_bridge_mqtt", "");
     change(&nodes[0], "reload", "emqx_bridge_mqtt").ok();
+    nodes[1].ctl(&["buffers", "delete", "bridge:far"]).has("3 records of the buffer bridge:far are deleted").fails();
     assert_eq!(delete("bridge:far").ok(), "Records deleted: 3");
     becomes(json!(3), || replica(&nodes[0])["queued"].clone());
     change(&nodes[0], "unload", "emqx_web_hook").ok();

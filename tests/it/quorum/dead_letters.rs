@@ -32,7 +32,7 @@ fn holds_up_only_the_bad_device(node: &Node, buffer: &str, mend: impl Fn()) {
     until("the healthy device is served", || metric(node, buffer, "success") >= 2);
     assert_eq!(watcher.lines_until("2"), ["t 1"]);
     assert!(metric(node, buffer, "dead_letter_bytes") > 70_000 && metric(node, buffer, "dropped") == 0);
-    node.ctl(&["buffers", "dead-letters", buffer, "delete"]).ok();
+    node.ctl(&["buffers", "dead-letters", buffer, "delete", "--yes"]).ok();
     assert_eq!(watcher.message().text(), "held");
     until("the alarm ends", || !has_alarm(node, &format!("dead_letters_full/{buffer}")));
 }
@@ -153,6 +153,8 @@ fn of_failed_sql_the_newest_messages_stay_and_go_with_their_rule() {
     becomes(json!([10, 9, 8].map(payload)), || column(&get(node, "rules/r/dead_letters"), "payload"));
     becomes(json!(7), || get(node, "rules/r")["metrics"][0]["dropped"].take());
     data(node, "DELETE rules/r", Value::Null);
+    node.ctl(&["resources", "delete", "web"]).has("3 dead letters of the buffer sql:r are deleted").fails();
+    node.ctl(&["resources", "delete", "web", "--yes"]).ok();
     assert_eq!(replica(node)["queued"], 0);
 }
 

@@ -120,7 +120,7 @@ fn the_limits_and_the_dead_letters_of_a_buffer_are_those_of_all_groups_on_each_n
             total(node, "dropped").as_u64() > before
         });
     }
-    assert!(data(&nodes[4], "DELETE rules/r/dead_letters", Value::Null)["count"].as_u64() >= Some(1));
+    assert!(data(&nodes[4], "DELETE rules/r/dead_letters?yes=true", Value::Null)["count"].as_u64() >= Some(1));
     becomes(json!(0), || total(&nodes[0], "dead_letters"));
 
     // Only the sum of the groups reaches the limit.
@@ -135,6 +135,7 @@ fn the_limits_and_the_dead_letters_of_a_buffer_are_those_of_all_groups_on_each_n
         }
     });
     data(&nodes[1], "DELETE rules/r", Value::Null);
+    data(&nodes[1], "DELETE resources/web?yes=true", Value::Null);
     becomes(json!(0), || replica(&nodes[0])["queued"].take());
 }
 

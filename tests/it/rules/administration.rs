@@ -152,7 +152,7 @@ fn secrets_reach_only_their_receiver_and_dead_letters_are_sent_again() {
     let letters = || column(&get(&node, "rules/orders/dead_letters"), "payload");
     client.publish("t", "tea", 1);
     becomes(json!(["tea"]), letters);
-    ctl(&node, "rules dead-letters orders delete").ok();
+    ctl(&node, "rules dead-letters orders delete --yes").ok();
     client.publish("t", "milk", 1);
     becomes(json!(["milk"]), letters);
     ctl(&node, "rules dead-letters orders").has("  milk\n").ok();
@@ -209,7 +209,8 @@ fn waiting_records_outlive_their_resource_and_follow_a_new_one_with_its_token() 
     node.client("till").publish("t", "tea", 1);
     refusing.gets(&["authorization: main", "tea"]);
     data(&node, "PUT rules/r", json!({"enabled": false}));
-    data(&node, "DELETE resources/main", Value::Null);
+    node.ctl(&["resources", "delete", "main"]).has("1 records of the buffer r/").has("are not sent until").fails();
+    data(&node, "DELETE resources/main?yes=true", Value::Null);
     data(&node, "PUT rules/r", json!({"actions": to("standby")}));
     standby.gets(&["authorization: standby", "tea"]);
 }

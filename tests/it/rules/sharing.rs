@@ -88,7 +88,7 @@ fn a_mistake_in_the_file_fails_the_check_and_the_reload_and_the_last_valid_rule_
         (valid.replace("FROM t", "FROM 'a/#/b'"), "no valid topic filter"),
         (valid.replace("http://", "htp:/"), "resource/web"),
         (valid.replace("data_to_webserver", "shared").replace("$resource", "shared_id"), "rule/r"),
-        (valid.replace("web_hook", "backend_redis_single").replace("\"url\":\"http://", "\"server\":\""), "rule/r"),
+        (valid.replace("web_hook", "backend_redis_single").replace("\"url\":\"http://", "\"server\":\""), "rule r:"),
     ] {
         fs::write(&file, text).unwrap();
         node.ctl(&["conf", "reload"]).has(cause).fails();

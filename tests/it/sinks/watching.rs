@@ -85,7 +85,7 @@ fn each_node_shows_and_repairs_the_buffers_of_the_cluster() {
     }
     web.answer_with(200);
     assert_eq!(other.ctl(&["buffers", "dead-letters", buffers[0], "resend"]).ok(), "Dead letters resent: 1");
-    assert_eq!(other.ctl(&["buffers", "dead-letters", buffers[1], "delete"]).ok(), "Dead letters deleted: 1");
+    assert_eq!(other.ctl(&["buffers", "dead-letters", buffers[1], "delete", "--yes"]).ok(), "Dead letters deleted: 1");
     web.gets(&["200 POST /hook", "milk"]);
     wait_for("the end of the alarms", || !alarms().contains("dead_letters/"));
     other.ctl(&["buffers", "dead-letters", "a/c", "delete"]).has("there is no buffer a/c").fails();

@@ -2,7 +2,9 @@
 
 use integration::delivery::{RelayAnswer, RelayPart};
 use management::Admin;
+use management::rule_engine::backlog::{self, AtRisk, Census, Threat};
 use management::rule_engine::buffers::{NodeBuffer, find_buffer, local_buffers};
+use management::rule_engine::rollout::apply_on_all_nodes;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -13,11 +15,11 @@ use crate::rest::{Answer, Endpoint, Listing, Refusal, Request, Result, Scope, en
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/buffers" list, "Lists the buffers of each running node, with backlog, delay and last error." -> Listing<NodeBuffer>;
     GET "/api/v4/buffers/{name}" show, "Returns a buffer on each running node that has it." -> Vec<NodeBuffer>;
-    DELETE "/api/v4/buffers/{name}" delete, "Deletes the replicated buffer of a removed bridge or web hook, with its dead letters." -> DeletedRecords;
+    DELETE "/api/v4/buffers/{name}" delete, "Deletes the buffer of a removed action, bridge or web hook. Records and dead letters need yes=true." -> DeletedRecords;
 };
 
 query_table! {
-    "Buffers" List(part: ListRange) -> ListSlice<NodeBuffer> = |admin| local_buffers_slice(admin, part);
+    "Buffers" List(part: ListRange) -> ListSlice<NodeBuffer> = |admin| local_buffers_slice(admin, part).await;
     /// A node that drains or leaves sends this query.
     "TakeRecords1" TakeRecords(part: RelayPart) -> RelayAnswer = |admin| admin.integration.delivery.take_over(part).await;
 }
@@ -38,11 +40,20 @@ async fn show(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
-    let name = request.path_part("name");
+    let (name, tables) = (request.path_part("name"), admin.rules.lock().await?.clone());
+    if let Some(retired) = tables.find_retired(&name) {
+        backlog::losses(admin, &AtRisk::with_action(&tables, retired)).await?.allow(request.consent())?;
+        let (records, letters) = Census::take(admin, std::slice::from_ref(&name)).await?.totals(&name);
+        backlog::delete_retired(admin, &[name]).await?;
+        apply_on_all_nodes(admin).await?;
+        return Answer::data(&DeletedRecords { count: (records + letters) as usize });
+    }
     if let Some(node) = find_user(admin, &name).await? {
         let why = format!("{node} still uses the buffer {name}: remove its settings or unload its plugin first");
         return Err(Refusal::bad_parameter(why));
     }
+    let at_risk = AtRisk { buffer: name.clone(), threat: Threat::Deletion, is_replicated: true };
+    backlog::losses(admin, &[at_risk]).await?.allow(request.consent())?;
     let wanted = name.clone();
     let deleted = admin.integration.delivery.delete_replicated(move |other| other == wanted).await;
     let count = deleted.map_err(Refusal::no_quorum)?;
@@ -57,7 +68,7 @@ async fn find_user(admin: &Admin, name: &str) -> Result<Option<String>> {
     let bridge = name.strip_prefix("bridge:").filter(|bridge| !bridge.contains('/'));
     if bridge.is_none() && name != "web_hook" {
         return Err(Refusal::bad_parameter(
-            "the name must be bridge:NAME or web_hook. The buffers of a rule go with that rule",
+            "the name must be bridge:NAME, web_hook, or RULE/ACTION of a rule or action that is removed",
         ));
     }
     for node in query::nodes_in(&admin.node, Scope::Cluster).await {
@@ -78,8 +89,8 @@ async fn find_user(admin: &Admin, name: &str) -> Result<Option<String>> {
     Ok(None)
 }
 
-fn local_buffers_slice(admin: &Admin, part: ListRange) -> ListSlice<NodeBuffer> {
-    let mut all: Vec<_> = local_buffers(admin).collect();
+async fn local_buffers_slice(admin: &Admin, part: ListRange) -> ListSlice<NodeBuffer> {
+    let mut all = local_buffers(admin).await;
     all.sort_by(|a, b| a.name.cmp(&b.name));
     let count = all.len();
     ListSlice::new(all.into_iter().skip(part.skip).take(part.limit).collect(), count, part)

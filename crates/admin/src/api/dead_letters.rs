@@ -4,7 +4,9 @@
 
 use integration::Integration;
 use integration::delivery::{DeadLetter, Queue};
+use integration::engine::SQL_BUFFER;
 use management::Admin;
+use management::rule_engine::backlog::{self, AtRisk, Threat};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -23,19 +25,19 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/buffers/{name}/dead_letters" list(DeadLetterOwner::Buffer), "Lists the refused records of a buffer, the newest of each node first." -> Listing<RefusedRecord>;
     POST "/api/v4/buffers/{name}/dead_letters/resend" resend(DeadLetterOwner::Buffer), "Sends all refused records of a buffer again." -> DeadLetterCount;
     POST "/api/v4/buffers/{name}/dead_letters/skip" skip(DeadLetterOwner::Buffer), "Turns the oldest waiting record of a buffer into a dead letter." -> DeadLetterCount;
-    DELETE "/api/v4/buffers/{name}/dead_letters" delete(DeadLetterOwner::Buffer), "Deletes all refused records of a buffer." -> DeadLetterCount;
+    DELETE "/api/v4/buffers/{name}/dead_letters" delete(DeadLetterOwner::Buffer), "Deletes all refused records of a buffer. It needs yes=true." -> DeadLetterCount;
     GET "/api/v4/rules/{id}/dead_letters" list(DeadLetterOwner::Rule), "Lists the dead letters of all buffers of a rule." -> Listing<RefusedRecord>;
     POST "/api/v4/rules/{id}/dead_letters/resend" resend(DeadLetterOwner::Rule), "Sends the refused records of a rule again." -> DeadLetterCount;
     POST "/api/v4/rules/{id}/dead_letters/skip" skip(DeadLetterOwner::Rule), "Turns the oldest waiting record of a rule into a dead letter." -> DeadLetterCount;
-    DELETE "/api/v4/rules/{id}/dead_letters" delete(DeadLetterOwner::Rule), "Deletes the refused records of a rule." -> DeadLetterCount;
+    DELETE "/api/v4/rules/{id}/dead_letters" delete(DeadLetterOwner::Rule), "Deletes the refused records of a rule. It needs yes=true." -> DeadLetterCount;
     GET "/api/v4/web_hook/dead_letters" list(DeadLetterOwner::WebHook), "Lists the dead letters of the buffer web_hook, with their whole bodies." -> Listing<RefusedRecord>;
     POST "/api/v4/web_hook/dead_letters/resend" resend(DeadLetterOwner::WebHook), "Posts the refused events again." -> Done;
     POST "/api/v4/web_hook/dead_letters/skip" skip(DeadLetterOwner::WebHook), "Turns the oldest waiting event into a dead letter." -> DeadLetterCount;
-    DELETE "/api/v4/web_hook/dead_letters" delete(DeadLetterOwner::WebHook), "Deletes the refused events." -> Done;
+    DELETE "/api/v4/web_hook/dead_letters" delete(DeadLetterOwner::WebHook), "Deletes the refused events. It needs yes=true." -> Done;
     GET "/api/v4/nodes/{node}/bridges/{name}/dead_letters" list(DeadLetterOwner::Bridge), "Lists the dead letters of the buffer bridge:NAME on one node." -> Listing<RefusedRecord>;
     POST "/api/v4/nodes/{node}/bridges/{name}/dead_letters/resend" resend(DeadLetterOwner::Bridge), "Queues the refused messages again." -> Done;
     POST "/api/v4/nodes/{node}/bridges/{name}/dead_letters/skip" skip(DeadLetterOwner::Bridge), "Turns the oldest waiting message into a dead letter." -> DeadLetterCount;
-    DELETE "/api/v4/nodes/{node}/bridges/{name}/dead_letters" delete(DeadLetterOwner::Bridge), "Deletes the refused messages." -> Done;
+    DELETE "/api/v4/nodes/{node}/bridges/{name}/dead_letters" delete(DeadLetterOwner::Bridge), "Deletes the refused messages. It needs yes=true." -> Done;
 };
 
 query_table! {
@@ -169,6 +171,14 @@ async fn find_warning(admin: &Admin, holder: DeadLetterOwner, name: &str) -> Opt
 
 async fn delete(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Result<Answer> {
     let (nodes, name) = holder.resolve_request(admin, &request).await?;
+    let buffers = match holder {
+        DeadLetterOwner::Rule => Vec::from_iter(queues_of_rule(admin, &name).into_iter().map(|(action, _)| {
+            if action.is_empty() { format!("{SQL_BUFFER}{name}") } else { format!("{name}/{action}") }
+        })),
+        _ => vec![name.clone()],
+    };
+    let at_risk = |buffer| AtRisk { buffer, threat: Threat::DeletionOfLetters, is_replicated: true };
+    backlog::losses(admin, &Vec::from_iter(buffers.into_iter().map(at_risk))).await?.allow(request.consent())?;
     let replies = match holder {
         DeadLetterOwner::Rule => query::ask_scope(admin, nodes, Delete(name)).await?,
         _ => query::ask_scope(admin, nodes, DeleteOfBuffer(name)).await?,
@@ -205,7 +215,7 @@ fn queues_of_rule(admin: &Admin, rule: &str) -> Queues {
 async fn queues_by_name(admin: &Admin, name: &str) -> Queues {
     let Integration { engine, web_hook, bridges, .. } = &*admin.integration;
     let of_statement = |rule| engine.queues(rule).into_iter().find(|(action, _)| action.is_empty());
-    if let Some(found) = name.strip_prefix(integration::engine::SQL_BUFFER).and_then(of_statement) {
+    if let Some(found) = name.strip_prefix(SQL_BUFFER).and_then(of_statement) {
         return vec![found];
     }
     let of_plugin = match name.strip_prefix("bridge:") {

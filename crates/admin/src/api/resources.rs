@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use integration::definition::{Resource, SharedAction};
 use integration::delivery::OldestStamps;
-use integration::engine::{ResourceStatus, check_resource, check_resource_change};
+use integration::engine::ResourceStatus;
 use integration::form::Params;
 use integration::source::SourceReport;
 use integration::warnings;
 use management::Admin;
-use management::rule_engine::draft::Draft;
+use management::rule_engine::check::Checked;
+use management::rule_engine::draft::{Draft, Origin};
 use management::rule_engine::fields::Fields;
-use management::rule_engine::rollout::{apply_on_all_nodes, commit};
+use management::rule_engine::rollout::commit;
 use management::rule_engine::secrets;
-use management::rule_engine::store::Tables;
-use platform::Clock;
+use management::rule_engine::tables::Tables;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
@@ -35,7 +35,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/resources/{id}" show, "Returns a resource, and checks it on each node." -> ResourceView;
     PUT "/api/v4/resources/{id}" update, "Replaces config or description of a resource. Its rules go on, and keep their waiting records." (ResourceBody) -> WithWarnings<Done>;
     POST "/api/v4/resources/{id}" reconnect, "Connects a resource again on all nodes." -> Done;
-    DELETE "/api/v4/resources/{id}" delete, "Deletes a resource that no enabled rule uses." -> Done;
+    DELETE "/api/v4/resources/{id}" delete, "Deletes a resource that no enabled rule uses. Waiting records need yes=true." -> Done;
     GET "/api/v4/resource_status/{id}" status, "Checks a resource on this node." -> ResourceStatus;
     GET "/api/v4/resource_types/{name}/resources" of_type, "Lists the resources of a type." -> Vec<ResourceView>;
 };
@@ -97,28 +97,18 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     let body = request.body()?;
     let fields = body_fields(&body)?;
     let id = fields.require(&["type"]).and_then(|()| fields.text("id")).map_err(Refusal::bad_arguments)?;
-    let tables = admin.rules.lock().await?;
+    let mut draft = Draft::begin(admin, Origin::ApiV4).await?;
     if is_test(&request, &fields)? {
-        let (resource, warnings) = build_checked_resource(
-            admin,
-            &tables,
-            &fields,
-            Resource { id: id.unwrap_or_default(), ..Resource::default() },
-        )?;
-        drop(tables);
+        let new = Resource { id: id.unwrap_or_default(), ..Resource::default() };
+        let (resource, warnings) = build_checked_resource(&mut draft, &fields, new)?;
+        drop(draft);
         return test_connection(admin, &request, &resource, &warnings).await;
     }
     // An empty id means no id: web forms send it that way.
-    let id = tables.resources.choose_unused_id(id.filter(|id| !id.is_empty())).ok_or_else(already_exists)?;
-    let (resource, mut warnings) = build_checked_resource(
-        admin,
-        &tables,
-        &fields,
-        Resource { id, created_at: Clock::epoch().0, ..Resource::default() },
-    )?;
-    admin.rules.write(&tables.resources, &resource).await?;
-    drop(tables);
-    apply_on_all_nodes(admin).await?;
+    let id = draft.tables.resources.choose_unused_id(id.filter(|id| !id.is_empty())).ok_or_else(already_exists)?;
+    let (resource, mut warnings) = build_checked_resource(&mut draft, &fields, Resource { id, ..Resource::default() })?;
+    draft.put(resource.clone()).map_err(Refusal::bad_arguments)?;
+    commit(admin, draft, request.consent()).await?;
     warnings.extend(refusal_of_certificate(admin, &resource).await);
     Answer::data(&ResourceView { warnings, ..ResourceView::new(resource, None) })
 }
@@ -143,59 +133,46 @@ async fn test_connection(admin: &Admin, request: &Request, resource: &Resource, 
 }
 
 async fn update(admin: &Admin, request: Request) -> Result<Answer> {
-    let (id, body, tables) = (request.path_part("id"), request.body()?, admin.rules.lock().await?);
+    let (id, body, mut draft) = (request.path_part("id"), request.body()?, Draft::begin(admin, Origin::ApiV4).await?);
     let missing = || Refusal::new(Code::BadRequest, "not_found", format!("Resource not found:{id}"));
-    let earlier = tables.resources.by_id.get(&id).ok_or_else(missing)?;
-    let (fields, name) = (body_fields(&body)?, &earlier.type_name);
-    let (resource, mut warnings) = build_checked_resource(admin, &tables, &fields, earlier.clone())?;
-    warnings.extend(warnings::for_resource_change(tables.rules.by_id.values(), earlier, &resource));
-    if resource.type_name != *name {
+    let (earlier, fields) = (draft.tables.resources.by_id.get(&id).cloned().ok_or_else(missing)?, body_fields(&body)?);
+    let (resource, mut warnings) = build_checked_resource(&mut draft, &fields, earlier.clone())?;
+    warnings.extend(warnings::for_resource_change(draft.tables.rules.by_id.values(), &earlier, &resource));
+    if resource.type_name != earlier.type_name {
         return Err(Refusal::bad_arguments("the type of a resource cannot change"));
     }
-    // Only enabled rules are checked here. A disabled rule is checked when it is enabled.
-    let environment = admin.integration.engine.environment();
-    for rule in tables.rules.by_id.values().filter(|rule| rule.enabled) {
-        check_resource_change(rule, earlier, &resource, &environment).map_err(Refusal::bad_arguments)?;
-    }
+    draft.check_users_of(&resource).map_err(Refusal::bad_arguments)?;
     if is_test(&request, &fields)? {
-        drop(tables);
+        drop(draft);
         return test_connection(admin, &request, &resource, &warnings).await;
     }
-    admin.rules.write(&tables.resources, &resource).await?;
-    drop(tables);
-    apply_on_all_nodes(admin).await?;
+    draft.put(resource).map_err(Refusal::bad_arguments)?;
+    commit(admin, draft, request.consent()).await?;
     Answer::ok_with_warnings(&warnings)
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
-    let (id, tables) = (request.path_part("id"), admin.rules.lock().await?);
+    let (id, mut draft) = (request.path_part("id"), Draft::begin(admin, Origin::ApiV4).await?);
+    let tables = draft.before.clone();
     refuse_if_used(&tables, &id)?;
-    let mut draft = Draft::new(&tables);
     let actions = tables.shared_actions.by_id.values().filter(|action| action.resource() == id);
     actions.for_each(|action| draft.remove::<SharedAction>(&action.id));
     draft.remove::<Resource>(&id);
-    commit(admin, tables, draft).await?;
+    commit(admin, draft, request.consent()).await?;
     Answer::ok()
 }
 
-/// Applies the request's fields and the stored secrets to a resource, and validates it. Also returns warnings.
+/// Applies the request's fields to a resource, and checks it. Also returns warnings.
 fn build_checked_resource(
-    admin: &Admin,
-    tables: &Tables,
+    draft: &mut Draft,
     fields: &Fields<'_>,
     resource: Resource,
 ) -> Result<(Resource, Vec<String>)> {
-    let stored = tables.resources.by_id.get(&resource.id);
     let mut resource = fields.apply_to_resource(resource).map_err(Refusal::bad_arguments)?;
-    tables.expand_resource(&mut resource);
-    secrets::restore_resource_secrets(&mut resource, stored).map_err(Refusal::bad_arguments)?;
-    if let Some(stored) = stored {
-        resource.config.remove_shown_defaults(&stored.config, &stored.shown_config());
-    }
-    let outcome = check_resource(&mut resource, &admin.integration.engine.environment());
-    let outcome = outcome.and_then(|()| warnings::refuse_resource_mistakes(&resource, stored));
+    resource.complete(draft).map_err(|it| Refusal::bad_arguments(it.why))?;
+    let outcome = resource.check(draft);
     let warnings = [fields.unknown_resource_warnings(), warnings::for_resource(&resource)].concat();
-    outcome.map_err(|why| Refusal::bad_arguments(why).with_warnings(&warnings))?;
+    outcome.map_err(|it| Refusal::bad_arguments(it.why).with_warnings(&warnings))?;
     Ok((resource, warnings))
 }
 

@@ -7,18 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use integration::definition::{OnActionFailed, Rule, for_each_action_mut};
-use integration::engine::{self, InvalidRule, RuleStatus};
-use integration::warnings::refuse_rule_mistakes;
-use management::Admin;
-use management::access::records;
-use management::rule_engine::draft::Draft;
+use integration::definition::{OnActionFailed, Rule};
+use integration::engine::{self, RuleStatus};
+use management::rule_engine::check::{Checked, Invalid};
+use management::rule_engine::draft::{Draft, Origin};
 use management::rule_engine::fields::Fields;
-use management::rule_engine::import::inherit_action_ids;
-use management::rule_engine::rollout::{apply_on_all_nodes, delete_removed_action_buffers};
-use management::rule_engine::secrets;
-use management::rule_engine::store::Tables;
-use platform::Clock;
+use management::rule_engine::rollout::commit;
+use management::{Admin, Consent};
 use rules::{Dialect, Statement};
 use schemars::JsonSchema;
 use serde_json::{Map, Value};
@@ -40,7 +35,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
         where ["enabled", "for", "_like_id", "_like_for", "_like_description", "_match_for", "enable_paging"];
     GET "/api/v4/rules/{id}" show, "Returns a rule with its counters." -> RuleView;
     PUT "/api/v4/rules/{id}" update, "Changes the given fields of a rule." (RuleBody) -> RuleView;
-    DELETE "/api/v4/rules/{id}" delete, "Deletes a rule and the records in its buffers." -> Done;
+    DELETE "/api/v4/rules/{id}" delete, "Deletes a rule. Its buffers still send their records, and end when they are empty." -> Done;
     PUT "/api/v4/rules/{id}/reset_metrics" reset_metrics, "Sets the counters of a rule to 0." -> Done;
     POST "/api/v4/rule_sample" sample, "Waits up to 5 s for a message or event that fits FROM of rawsql, and returns it as ctx for a test." (RuleBody) -> Map<String, Value>;
 };
@@ -86,16 +81,10 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
         return trial::run(admin, Rule { rawsql: required_sql(&fields)?, ..draft }, request, warnings).await;
     }
     fields.require(&["rawsql", "actions"]).map_err(Refusal::bad_arguments)?;
-    let tables = admin.rules.lock().await?;
-    let id =
-        tables.rules.choose_unused_id(fields.text("id").map_err(Refusal::bad_arguments)?).ok_or_else(already_exists)?;
-    // Rules run and are listed in the order of `created_at`, so two rules created in one millisecond need different times.
-    let now = Clock::epoch().0;
-    let times = tables.rules.by_id.values().map(|rule| rule.created_at).filter(|time| *time < now + 1_000);
-    let created_at = times.fold(now, |latest, time| latest.max(time + 1));
-    let rule = fields.apply_to_rule(Rule { id, enabled: true, created_at, ..new_rule(admin) });
-    let rule = check_and_save_rule(admin, &tables, rule.map_err(Refusal::bad_arguments)?).await?;
-    drop(tables);
+    let (draft, wanted) =
+        (Draft::begin(admin, Origin::ApiV4).await?, fields.text("id").map_err(Refusal::bad_arguments)?);
+    let id = draft.tables.rules.choose_unused_id(wanted).ok_or_else(already_exists)?;
+    let rule = save(admin, draft, &fields, Rule { id, enabled: true, ..new_rule(admin) }, request.consent()).await?;
     answer_with_rule(admin, rule, fields.unknown_rule_field_warnings()).await
 }
 
@@ -118,67 +107,29 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     let fields = body_fields(&body)?;
     // As in 4.4, an id in the body takes precedence over the id in the path.
     let id = fields.text("id").map_err(Refusal::bad_arguments)?.unwrap_or_else(|| request.path_part("id"));
-    let tables = admin.rules.lock().await?;
-    let earlier = tables.rules.by_id.get(&id).ok_or_else(|| unknown_id_refusal("Rule", &id))?;
-    let rule =
-        check_and_save_rule(admin, &tables, fields.apply_to_rule(earlier.clone()).map_err(Refusal::bad_arguments)?)
-            .await?;
-    if let Some(why) = view::disabled_rule_warning(&rule).filter(|_| earlier.enabled) {
+    let draft = Draft::begin(admin, Origin::ApiV4).await?;
+    let earlier = draft.tables.rules.by_id.get(&id).cloned().ok_or_else(|| unknown_id_refusal("Rule", &id))?;
+    let (was_enabled, rule) = (earlier.enabled, save(admin, draft, &fields, earlier, request.consent()).await?);
+    if let Some(why) = view::disabled_rule_warning(&rule).filter(|_| was_enabled) {
         tracing::warn!(rule = id, why, "a rule with at_least_once is switched off");
     }
-    drop(tables);
-    let answer = answer_with_rule(admin, rule, fields.unknown_rule_field_warnings()).await?;
-    delete_removed_action_buffers(admin, &id).await?;
-    Ok(answer)
+    answer_with_rule(admin, rule, fields.unknown_rule_field_warnings()).await
 }
 
-/// Checks a rule, and writes it with the ids of its actions.
-async fn check_and_save_rule(admin: &Admin, tables: &Tables, mut rule: Rule) -> Result<Rule> {
-    let earlier = tables.rules.by_id.get(&rule.id);
-    tables.expand_rule(&mut rule);
-    let named: Vec<_> = rule.all_actions().map(|action| action.id.clone()).collect();
-    // Compare with the masked rule: the request may repeat parameters from an answer, in which secrets are masked.
-    inherit_action_ids(&mut rule, earlier.cloned().map(secrets::mask_rule_secrets).as_ref());
-    // Action ids that the request omits are guessed. So refuse the change if a guess would decide which records are deleted.
-    let removed =
-        earlier.into_iter().flat_map(Rule::all_actions).filter(|old| rule.all_actions().all(|new| new.id != old.id));
-    for old in removed.filter(|old| old.params.is_at_least_once()) {
-        if rule.all_actions().any(|new| new.name == old.name && !named.contains(&new.id)) {
-            return Err(Refusal::bad_arguments(format!(
-                "this change would delete the records of {}: give each action that stays its id",
-                old.id
-            )));
-        }
-    }
-    secrets::restore_rule_secrets(&mut rule, earlier).map_err(Refusal::bad_arguments)?;
-    let (resources, environment) = (tables.resources.used_by(&rule), admin.integration.engine.environment());
-    for_each_action_mut(&mut rule.actions, &mut |new| {
-        if let Some(old) = earlier.into_iter().flat_map(Rule::all_actions).find(|old| old.id == new.id) {
-            new.params.remove_shown_defaults(&old.params, &old.shown_params(&resources));
-        }
-    });
-    // Skips the check for an unchanged, disabled rule, so that a rule whose resource is gone can still be disabled.
-    if rule.enabled || earlier.is_none_or(|old| (&old.rawsql, &old.actions) != (&rule.rawsql, &rule.actions)) {
-        engine::check_rule(&mut rule, &resources, &environment).map_err(|why| match why {
-            InvalidRule::Syntax(error) => trial::syntax_error(error),
-            other => {
-                let statement = rule.compile_statement();
-                let warnings = statement.map(|it| view::rule_warnings(&it, &rule.actions, &resources));
-                Refusal::bad_arguments(other).with_warnings(&warnings.unwrap_or_default())
-            }
-        })?;
-        refuse_rule_mistakes(&rule, earlier, &resources, &environment).map_err(Refusal::bad_arguments)?;
-    }
-    let mut draft = Draft::new(tables);
+/// Stores a rule with the fields of a request, and returns it with the ids of its actions.
+async fn save(admin: &Admin, mut draft: Draft, fields: &Fields<'_>, rule: Rule, consent: Consent) -> Result<Rule> {
+    let mut rule = fields.apply_to_rule(rule).map_err(Refusal::bad_arguments)?;
+    rule.complete_and_check(&mut draft).map_err(|Invalid { why, syntax, warnings, .. }| {
+        syntax.map_or_else(|| Refusal::bad_arguments(why).with_warnings(&warnings), trial::syntax_error)
+    })?;
     draft.put_rule_with_its_actions(rule.clone()).map_err(Refusal::bad_arguments)?;
-    records::write(&admin.node, draft.writes.into_iter().collect()).await?;
-    Ok(rule)
+    commit(admin, draft, consent).await.map(|()| rule)
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
-    admin.rules.remove(&admin.rules.lock().await?.rules, &request.path_part("id")).await?;
-    apply_on_all_nodes(admin).await?;
-    delete_removed_action_buffers(admin, &request.path_part("id")).await?;
+    let mut draft = Draft::begin(admin, Origin::ApiV4).await?;
+    draft.remove::<Rule>(&request.path_part("id"));
+    commit(admin, draft, request.consent()).await?;
     Answer::ok()
 }
 

@@ -5,7 +5,8 @@ use management::Admin;
 use management::access::records;
 use management::manifest::settling::settle;
 use management::refusal::run_blocking;
-use management::schemas::{RuleText, SchemaEntry, broken_rule, check_limits, definitions, record_write};
+use management::schemas::SchemaEntry;
+use management::schemas::draft::SchemaDraft;
 use mqtt::tenant;
 use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
@@ -36,7 +37,7 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
 fn find(admin: &Admin, request: &Request) -> Result<(String, SchemaEntry)> {
     let name = request.path_part("name");
     let stored = request.namespace.qualify(&name).to_string();
-    let definition = definitions(&admin.node).remove(&stored);
+    let definition = SchemaDraft::new(&admin.node).get(&stored);
     let definition = definition.ok_or_else(|| Refusal::not_found(format!("there is no schema {name}")))?;
     Ok((stored.clone(), SchemaEntry::new(&stored, definition)))
 }
@@ -53,7 +54,7 @@ async fn compile(fields: Value) -> Result<(String, Schema)> {
 async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     let (fields, _turn) = (super::tenants::body_with_owner(admin, &request)?, TURN.lock().await);
     let (name, schema) = compile(fields).await?;
-    if definitions(&admin.node).contains_key(&name) {
+    if SchemaDraft::new(&admin.node).get(&name).is_some() {
         let why = format!("the schema {} exists already", tenant::device_name(&name));
         return Err(Refusal::new(Code::BadRequest, "already_exists", why));
     }
@@ -81,17 +82,10 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
 
 /// Returns when the running nodes have the change.
 async fn write(admin: &Admin, name: &str, new: Option<&Schema>) -> Result<()> {
-    let (mut all, definition) = (definitions(&admin.node), new.map(|it| &it.definition));
-    let tables = admin.rules.lock().await?;
-    let rules = tables.rules.by_id.values().map(RuleText::from);
-    if let Some(why) = broken_rule(name, new, rules).filter(|_| all.contains_key(name)) {
-        return Err(Refusal::new(Code::BadRequest, "in_use", why));
-    }
-    if let Some(definition) = definition {
-        all.insert(name.to_owned(), definition.clone());
-        check_limits(name, &all).map_err(|(_, why)| Refusal::bad_parameter(why))?;
-    }
-    records::write_many(&admin.node, vec![record_write(name, definition)]).await?;
+    let (tables, mut draft) = (admin.rules.lock().await?, SchemaDraft::new(&admin.node));
+    draft.set(name, new, tables.rules.by_id.values()).map_err(|why| Refusal::new(Code::BadRequest, "in_use", why))?;
+    draft.check_limits().map_err(|(_, why)| Refusal::bad_parameter(why))?;
+    records::write_many(&admin.node, draft.into_writes()).await?;
     drop(tables);
     admin.integration.schemas.update().await;
     settle(admin, Vec::new()).await.map(drop)

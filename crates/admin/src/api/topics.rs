@@ -64,6 +64,7 @@ pub(super) static TOPICS: &[EndpointGroup] = &[
     EndpointGroup("rules", rules::ENDPOINTS, rules::QUERIES),
     EndpointGroup("buffers", buffers::ENDPOINTS, buffers::QUERIES),
     EndpointGroup("rules_rollout", &[], management::rule_engine::rollout::QUERIES),
+    EndpointGroup("buffer_contents", &[], management::rule_engine::backlog::QUERIES),
     EndpointGroup("buffer_counts", &[], management::rule_engine::buffers::QUERIES),
     EndpointGroup("dead_letters", dead_letters::ENDPOINTS, dead_letters::QUERIES),
     EndpointGroup("resources", resources::ENDPOINTS, resources::QUERIES),

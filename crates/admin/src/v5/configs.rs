@@ -178,7 +178,7 @@ async fn apply(admin: &Admin, request: &Request, layer: Tree, overlay: Overlay) 
         run_blocking(move || node::acl_file::record(&text).map(drop)).await?.map_err(refuse)?;
     }
     if emqx5::RULE_SECTIONS.iter().any(|section| document.get(section).is_some()) {
-        notes.extend(rules::load(admin, &document, overlay, LoadMode::Store).await?);
+        notes.extend(rules::load(admin, &document, overlay, LoadMode::Store, request.consent()).await?);
     }
     if let Some(text) = acl {
         let stored = admin.node.store_acl_file(Some(text.to_owned())).await;

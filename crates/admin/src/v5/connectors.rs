@@ -8,9 +8,9 @@ use emqx5::rules::Unsupported;
 use emqx5::rules::documents::Name;
 use integration::definition::{Resource, Rule, SharedAction};
 use management::Admin;
-use management::rule_engine::draft::Draft;
+use management::rule_engine::draft::{Draft, Origin};
 use management::rule_engine::rollout::commit;
-use management::rule_engine::store::Tables;
+use management::rule_engine::tables::Tables;
 use platform::Clock;
 use serde_json::Value;
 
@@ -77,35 +77,41 @@ async fn checked_view(admin: &Admin, section: Section, name: &Name) -> Result<Va
 }
 
 async fn create(admin: &Admin, section: Section, request: Request) -> Result<Reply> {
-    let (body, tables) = (Value::Object(request.body()?), admin.rules.lock().await?);
-    let (name, mut draft) = (name_in_body(&body)?, Draft::new(&tables));
+    let (body, (mut draft, tables)) = (Value::Object(request.body()?), begin(admin).await?);
+    let name = name_in_body(&body)?;
     if section.find(&tables, &name).is_some() {
-        return Err(Error::already_exists(if section == Connectors {
-            "connector already exists"
-        } else {
-            "bridge already exists"
-        }));
+        let kind = if section == Connectors { "connector" } else { "bridge" };
+        return Err(Error::already_exists(format!("{kind} already exists")));
     }
     add_document(admin, &mut draft, document_of(section.key(), &name, body)?, Unsupported::Refuse)?;
-    commit(admin, tables, draft).await?;
+    commit(admin, draft, request.consent()).await?;
     Reply::created(&checked_view(admin, section, &name).await?)
 }
 
+/// Returns a draft, and the definitions with which it begins.
+async fn begin(admin: &Admin) -> Result<(Draft, Tables)> {
+    let draft = Draft::begin(admin, Origin::ApiV5).await?;
+    let tables = draft.before.clone();
+    Ok((draft, tables))
+}
+
 async fn update(admin: &Admin, section: Section, request: Request) -> Result<Reply> {
-    let (name, body, tables) = (name_in_path(&request)?, Value::Object(request.body()?), admin.rules.lock().await?);
+    let (name, body, (mut draft, tables)) =
+        (name_in_path(&request)?, Value::Object(request.body()?), begin(admin).await?);
     find(&tables, section, &name)?;
-    let (mut document, mut draft) = (document_of(section.key(), &name, body)?, Draft::new(&tables));
+    let mut document = document_of(section.key(), &name, body)?;
     if section != Connectors {
         document[section.key()][&name.kind][&name.name]["last_modified_at"] = Clock::epoch().0.into();
     }
     add_document(admin, &mut draft, document, Unsupported::Refuse)?;
-    commit(admin, tables, draft).await?;
+    commit(admin, draft, request.consent()).await?;
     Reply::ok(&checked_view(admin, section, &name).await?)
 }
 
 async fn probe(admin: &Admin, section: Section, request: Request) -> Result<Reply> {
     let body = Value::Object(request.body()?);
-    let (name, mut draft) = (name_in_body(&body)?, Draft::new(&*admin.rules.lock().await?));
+    let (name, mut draft) = (name_in_body(&body)?, begin(admin).await?.0);
+    draft.unlock();
     let failed = |message: String| Error::new(StatusCode::BAD_REQUEST, "TEST_FAILED", message);
     add_document(admin, &mut draft, document_of(section.key(), &name, body)?, Unsupported::Refuse)
         .map_err(|it| failed(it.message))?;
@@ -115,26 +121,19 @@ async fn probe(admin: &Admin, section: Section, request: Request) -> Result<Repl
 }
 
 async fn delete(admin: &Admin, section: Section, request: Request) -> Result<Reply> {
-    let tables = admin.rules.lock().await?;
-    let (item, mut draft) = (find(&tables, section, &name_in_path(&request)?)?, Draft::new(&tables));
+    let (mut draft, tables) = begin(admin).await?;
+    let item = find(&tables, section, &name_in_path(&request)?)?;
     if section != Connectors {
         remove_channel(&mut draft, item, request.query("also_delete_dep_actions") == Some("true"))?;
-    } else if is_used(&tables, item.id()) {
+    } else if tables.users_of(item.id()).next().is_some() {
         return Err(Error::bad_request(
             "Cannot delete connector while there are active channels defined for this connector",
         ));
     } else {
         draft.remove::<Resource>(item.id());
     }
-    commit(admin, tables, draft).await?;
+    commit(admin, draft, request.consent()).await?;
     Reply::no_content()
-}
-
-/// Tells whether an action, a source or a rule names a resource.
-fn is_used(tables: &Tables, id: &str) -> bool {
-    let mut own_actions = tables.rules.by_id.values().flat_map(Rule::all_actions).filter(|it| it.shared_id().is_none());
-    [Actions, Sources].into_iter().flat_map(|section| section.items(tables)).any(|item| item.connector() == Some(id))
-        || own_actions.any(|action| action.resource() == Some(id))
 }
 
 /// Removes an action or a source. `changes_rules` takes an action out of its rules; otherwise these prevent the removal.
@@ -160,10 +159,9 @@ fn remove_channel(draft: &mut Draft, item: Item<'_>, changes_rules: bool) -> Res
 }
 
 async fn enable(admin: &Admin, section: Section, request: Request) -> Result<Reply> {
-    let (is_enabled, tables) = (enabled_in_path(&request)?, admin.rules.lock().await?);
-    let mut draft = Draft::new(&tables);
+    let (is_enabled, (mut draft, tables)) = (enabled_in_path(&request)?, begin(admin).await?);
     set_enabled(&mut draft, find(&tables, section, &name_in_path(&request)?)?, is_enabled)?;
-    commit(admin, tables, draft).await?;
+    commit(admin, draft, request.consent()).await?;
     Reply::no_content()
 }
 

@@ -53,7 +53,9 @@ pub async fn restore(admin: &Admin, content: ImportContent, requester: Requester
     let requester = Requester { owns_node: true, ..requester };
     let document = plan.document.take();
     if let Some(document) = &document {
-        rules::load(admin, document, Overlay::Merge, LoadMode::Check).await.map_err(|error| refusal(error.message))?;
+        rules::load(admin, document, Overlay::Merge, LoadMode::Check, management::Consent::Missing)
+            .await
+            .map_err(|error| refusal(error.message))?;
     }
 
     // The files have no effect until a setting names them, but the check of the settings reads them.
@@ -74,7 +76,7 @@ pub async fn restore(admin: &Admin, content: ImportContent, requester: Requester
         done.imported.insert("settings".to_owned(), count);
     }
     if let Some(document) = &document {
-        let stored = rules::load(admin, document, Overlay::Merge, LoadMode::Store).await;
+        let stored = rules::load(admin, document, Overlay::Merge, LoadMode::Store, management::Consent::Missing).await;
         let skipped =
             stored.map_err(|error| Failure::import(format!("all is imported but the rules: {}", error.message)))?;
         done.skipped.extend((!skipped.is_empty()).then(|| ("rules and connectors".to_owned(), skipped)));

@@ -11,18 +11,17 @@ use emqx5::Overlay;
 use emqx5::rules::Unsupported;
 use emqx5::rules::documents::{Name, action_of_rule};
 use integration::definition::{Resource, Rule, SharedAction};
-use management::Admin;
 use management::refusal::run_blocking;
-use management::rule_engine::draft::Draft;
-use management::rule_engine::records::Definition;
-use management::rule_engine::rollout::commit;
+use management::rule_engine::draft::{Draft, Origin};
+use management::rule_engine::rollout::{commit, guard};
+use management::{Admin, Consent};
 use platform::Clock;
 use serde_json::{Map, Value, json};
 
 use super::time::rfc3339_ms;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::rules::reset_counters;
-use documents::{Section, all_documents, merge, reads_source, rule_document, topics, without};
+use documents::{Item, Section, all_documents, merge, reads_source, rule_document, topics, without};
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "rules" Viewer list, "Lists the rules, the oldest first. Filters: enable, from, like_id, like_from, like_description, match_from, action, source.";
@@ -99,7 +98,7 @@ async fn create(admin: &Admin, request: Request) -> Result<Reply> {
         Some(_) => Err(Error::bad_request("rule id already exists")),
         None => Ok(without(without(body, SHOWN_ONLY), "metadata")),
     };
-    Reply::created(&save(admin, id, Unsupported::Refuse, document).await?)
+    Reply::created(&save(admin, id, Unsupported::Refuse, request.consent(), document).await?)
 }
 
 async fn update(admin: &Admin, request: Request) -> Result<Reply> {
@@ -113,7 +112,7 @@ async fn update(admin: &Admin, request: Request) -> Result<Reply> {
         Ok(document)
     };
     let unsupported = if keeps_meaning { Unsupported::Report } else { Unsupported::Refuse };
-    Reply::ok(&save(admin, request.path_part("id"), unsupported, document).await?)
+    Reply::ok(&save(admin, request.path_part("id"), unsupported, request.consent(), document).await?)
 }
 
 /// Stores the object that `document` makes from the earlier rule, and returns the new rule.
@@ -121,21 +120,21 @@ async fn save(
     admin: &Admin,
     id: String,
     unsupported: Unsupported,
+    consent: Consent,
     document: impl FnOnce(Option<&Rule>) -> Result<Value>,
 ) -> Result<Value> {
-    let tables = admin.rules.lock().await?;
-    let (mut draft, rule) = (Draft::new(&tables), document(tables.rules.by_id.get(&id))?);
+    let mut draft = Draft::begin(admin, Origin::ApiV5).await?;
+    let rule = document(draft.tables.rules.by_id.get(&id))?;
     storing::add_document(admin, &mut draft, json!({"rule_engine": {"rules": {&id: rule}}}), unsupported)?;
     let answer = draft.tables.rules.by_id.get(&id).map(view).ok_or_else(not_found)?;
-    commit(admin, tables, draft).await?;
+    commit(admin, draft, consent).await?;
     Ok(answer)
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
-    let (id, tables) = (find(admin, &request).await?.id, admin.rules.lock().await?);
-    let mut draft = Draft::new(&tables);
+    let (id, mut draft) = (find(admin, &request).await?.id, Draft::begin(admin, Origin::ApiV5).await?);
     draft.remove::<Rule>(&id);
-    commit(admin, tables, draft).await?;
+    commit(admin, draft, request.consent()).await?;
     Reply::no_content()
 }
 
@@ -175,9 +174,15 @@ pub(crate) enum LoadMode {
 }
 
 /// Stores all definitions of a configuration, or none. Returns a text for each one that cannot run.
-pub(crate) async fn load(admin: &Admin, document: &Value, overlay: Overlay, mode: LoadMode) -> Result<Vec<String>> {
-    let tables = admin.rules.lock().await?;
-    let (present, mut draft) = (all_documents(&tables), Draft::new(&tables));
+pub(crate) async fn load(
+    admin: &Admin,
+    document: &Value,
+    overlay: Overlay,
+    mode: LoadMode,
+    consent: Consent,
+) -> Result<Vec<String>> {
+    let mut draft = Draft::begin(admin, Origin::ApiV5).await?;
+    let present = all_documents(&draft.tables);
     let mut wanted =
         json!({"rule_engine": {"rules": document["rule_engine"]["rules"]}, "bridges": document["bridges"]});
     Section::ALL.into_iter().for_each(|section| wanted[section.key()] = document[section.key()].clone());
@@ -191,8 +196,9 @@ pub(crate) async fn load(admin: &Admin, document: &Value, overlay: Overlay, mode
     if overlay == Overlay::Replace {
         remove_unnamed(document, &mut draft)?;
     }
-    if mode == LoadMode::Store {
-        commit(admin, tables, draft).await?;
+    match mode {
+        LoadMode::Check => drop(guard(admin, &mut draft, consent).await?),
+        LoadMode::Store => commit(admin, draft, consent).await?,
     }
     Ok(problems)
 }
@@ -208,43 +214,27 @@ fn complete_from(present: &Value, wanted: &mut Value, depth: usize) {
 
 /// Removes the definitions of each section in `document` that the draft has not written. Definitions that EMQX 5 lacks stay.
 fn remove_unnamed(document: &Value, draft: &mut Draft) -> Result<()> {
-    let before = draft.tables.clone();
+    let (before, written) = (draft.before.clone(), draft.tables.clone());
     for section in Section::ALL.into_iter().filter(|section| document.get(section.key()).is_some()) {
         for item in section.items(&before).into_iter().filter(|item| item.name().is_translated()) {
-            match section {
-                Section::Actions if !draft.writes.contains_key(&SharedAction::KIND.key(item.id())) => {
-                    draft.remove::<SharedAction>(item.id())
+            match item {
+                Item::Action(it) if !written.shared_actions.changed.contains(&it.id) => {
+                    draft.remove::<SharedAction>(&it.id)
                 }
-                Section::Connectors | Section::Sources
-                    if !draft.writes.contains_key(&Resource::KIND.key(item.id())) =>
-                {
-                    draft.remove::<Resource>(item.id())
-                }
+                Item::Resource(it) if !written.resources.changed.contains(&it.id) => draft.remove::<Resource>(&it.id),
                 _ => {}
             }
         }
     }
     let is_plain =
-        |rule: &&Rule| rule.all_actions().all(|action| action.shared_id().is_some() || action.resource().is_none());
-    for rule in before.rules.by_id.values().filter(is_plain).filter(|_| document.get("rule_engine").is_some()) {
-        if !draft.writes.contains_key(&Rule::KIND.key(&rule.id)) {
-            draft.remove::<Rule>(&rule.id);
-        }
-    }
+        |rule: &Rule| rule.all_actions().all(|action| action.shared_id().is_some() || action.resource().is_none());
+    let is_unnamed = |rule: &&Rule| {
+        document.get("rule_engine").is_some() && is_plain(rule) && !written.rules.changed.contains(&rule.id)
+    };
+    before.rules.by_id.values().filter(is_unnamed).for_each(|rule| draft.remove::<Rule>(&rule.id));
     let tables = &draft.tables;
-    let of_rules = tables
-        .rules
-        .by_id
-        .values()
-        .flat_map(Rule::all_actions)
-        .filter(|it| it.shared_id().is_none())
-        .filter_map(|it| it.resource());
-    let of_items =
-        Section::ALL.into_iter().flat_map(|section| section.items(tables)).filter_map(|item| item.connector());
-    match of_rules
-        .chain(of_items)
-        .find(|id| before.resources.by_id.contains_key(*id) && !tables.resources.by_id.contains_key(*id))
-    {
+    let mut removed = tables.resources.changed.iter().filter(|id| !tables.resources.by_id.contains_key(*id));
+    match removed.find(|id| tables.users_of(id).next().is_some()) {
         Some(id) => Err(Error::bad_request(format!("the connector {id} is still used"))),
         None => Ok(()),
     }

@@ -19,10 +19,11 @@ use super::run::ActionInput;
 use super::status::{ActionMetrics, RuleMetrics, RuleStatus};
 use super::unpublished::RepublishSink;
 use crate::component::ResultOrigin;
-use crate::definition::{Action, Rule};
-use crate::delivery::{Delivery, OnFailure, Queue, QueueOptions, Storage};
+use crate::definition::{Action, Resource, Rule};
+use crate::delivery::{Delivery, MEMORY_BYTES_DEFAULT, OnFailure, Queue, QueueOptions, Storage};
 use crate::environment::Environment;
 use crate::form::Params;
+use crate::{catalog, former};
 
 /// The default time to live for records of an action with fallbacks. Without it, an outage would never trigger the
 /// fallbacks.
@@ -265,6 +266,32 @@ impl RuleBuilder<'_> {
             run_deferred_fallbacks(&fallbacks, record, &mut output);
             output.submit_unconfirmed(&publisher);
         }))
+    }
+}
+
+/// The limits at which the buffer of an action drops data. The largest value of a type means that there is none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DropLimits {
+    pub bytes: u64,
+    pub age: Duration,
+    /// The bytes of dead letters that the action allows the buffer `sql:RULE`.
+    pub letter_bytes: u64,
+}
+
+impl DropLimits {
+    pub fn of(action: &Action, resource: Option<&Resource>) -> DropLimits {
+        let config = resource.map(|resource| resource.config.clone()).unwrap_or_default();
+        let params = catalog::action_type(&action.name).and_then(|kind| {
+            former::apply_legacy_params(kind, &action.params, &config).0.complete(catalog::all_action_fields(kind))
+        });
+        let on_failure = (!action.fallbacks.is_empty()).then(|| -> OnFailure { Arc::new(|_, _| ()) });
+        let options = queue_options(params.as_ref().unwrap_or(&action.params), &config, on_failure);
+        let default = if options.storage == Storage::Memory { MEMORY_BYTES_DEFAULT } else { u64::MAX };
+        DropLimits {
+            bytes: options.bytes_max.filter(|_| !options.storage.is_durable()).unwrap_or(default),
+            age: options.ttl.unwrap_or(Duration::MAX),
+            letter_bytes: options.letter_bytes_max.or(options.bytes_max).unwrap_or(u64::MAX),
+        }
     }
 }
 

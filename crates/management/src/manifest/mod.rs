@@ -4,8 +4,7 @@
 //! `entries.rs` has its format, and each file of `sections/` checks, compares, writes and dumps one kind of entry. The command
 //! reads the files.
 
-mod backlog;
-mod concealed;
+pub(crate) mod concealed;
 pub mod entries;
 pub mod owners;
 pub mod plan;

@@ -71,7 +71,7 @@ pub struct Plan {
     /// The tenants that exist after the run. `None` without a cluster.
     pub tenants: Option<BTreeSet<String>>,
     /// The buffers from which the run could delete records.
-    pub endangered_buffers: Vec<super::backlog::Buffer>,
+    pub endangered_buffers: Vec<crate::rule_engine::backlog::AtRisk>,
 }
 
 impl Plan {

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 
 use auth::passwords::LegacyHash;
-use integration::environment::Environment;
-use rules::Dialect;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -13,13 +11,13 @@ use tokio::sync::Mutex;
 use super::entries::Manifest;
 use super::owners::{Owners, Section, check_set_name};
 use super::plan::{ChangeKind, Plan, Report};
+use super::progress;
+use super::sections::rules::Entries;
 use super::sections::{self, accounts, acl, bans, declared, schemas, settings, tenants, users};
 use super::settling::settle;
-use super::{backlog, progress};
 use crate::access::records;
 use crate::refusal::run_blocking;
-use crate::rule_engine::store::Tables;
-use crate::schemas::RuleText;
+use crate::rule_engine::backlog;
 use crate::settings::changes;
 use crate::settings::edits::EditRequest;
 use crate::{Admin, Code, Refusal, Requester, Result};
@@ -52,7 +50,6 @@ struct Writes {
     settings: Option<EditRequest>,
     rules: sections::rules::Writes,
     declared: declared::Writes,
-    schemas: schemas::Writes,
     acl: acl::Writes,
     bans: bans::Writes,
     users: users::Writes,
@@ -60,21 +57,18 @@ struct Writes {
 }
 
 /// Finds the mistakes that need no cluster.
-pub fn check(manifest: Manifest) -> Plan {
+pub fn check(mut manifest: Manifest) -> Plan {
     let mut plan = Plan::default();
     tenants::check(&manifest.tenants, &mut plan);
     settings::check(&manifest.settings, &mut plan);
     let named = manifest.settings.get("auth.mnesia.password_hash").and_then(|word| LegacyHash::parse(word));
-    users::check(manifest.users, named.unwrap_or(LegacyHash::Sha256), &mut plan);
+    users::check(std::mem::take(&mut manifest.users), named.unwrap_or(LegacyHash::Sha256), &mut plan);
     acl::check(&manifest.acl, &mut plan);
     bans::check(&manifest.bans, &mut plan);
     accounts::check(&manifest.accounts, &manifest.api_keys, &mut plan);
     declared::check(&manifest.queues, &manifest.streams, &mut plan);
-    schemas::check(schemas::compile(manifest.schemas), &mut plan);
-    let scratch = std::env::temp_dir().join(format!("emqx-check-{:x}", u128::from_ne_bytes(platform::random::bytes())));
-    let (tables, environment) = (Tables::default(), Environment::new("emqx@127.0.0.1", &scratch));
-    sections::rules::Planner::new(&tables, &environment, None).plan(&manifest.resources, &manifest.rules, &mut plan);
-    drop(std::fs::remove_dir_all(scratch));
+    let Manifest { resources, rules, schemas, settings, .. } = manifest;
+    sections::rules::check(Entries { resources: &resources, rules: &rules, schemas, settings: &settings }, &mut plan);
     plan
 }
 
@@ -114,8 +108,7 @@ async fn plan_and_write(admin: &Admin, run: Run, requester: &Requester) -> Resul
     }
     plan.report.changes.sort_by_key(|change| change.section);
     progress::begin_step("looking for waiting records", 0);
-    let stuck = backlog::stuck(admin, &plan.endangered_buffers).await;
-    plan.report.needs_yes.extend(stuck.into_iter().map(|buffer| format!("{buffer}, which may be deleted")));
+    plan.report.needs_yes.extend(backlog::losses(admin, &plan.endangered_buffers).await?.0);
     let has_removals = plan.report.changes.iter().any(|change| change.action == ChangeKind::Remove);
     if has_removals && plan.owned.is_disjoint(&plan.declared) {
         plan.report.needs_yes.push(format!("the files have none of the entries of the set {name}, so all are removed"));
@@ -169,23 +162,10 @@ async fn plan_sections(admin: &Admin, manifest: Manifest, requester: &Requester,
     let accounts = accounts::plan(admin, checked, requester, plan).await?;
     let checked = declared::check(&manifest.queues, &manifest.streams, plan);
     let declared = declared::plan(node, checked, plan).await;
-    let of_node = if node.settings().rule_engine.is_extended { Dialect::Extended } else { Dialect::Classic };
-    let dialect =
-        manifest.settings.get("rule_engine.dialect").and_then(|name| Dialect::from_name(name)).unwrap_or(of_node);
-    let entries = manifest.schemas;
-    let compiled = run_blocking(move || schemas::compile(entries)).await?;
-    let (tables, mut environment) = (admin.rules.lock().await?.clone(), admin.integration.engine.environment());
-    std::sync::Arc::make_mut(&mut environment.schemas).0.extend(compiled.iter().flatten().cloned());
-    let rules = sections::rules::Planner::new(&tables, &environment, Some(dialect));
-    let rules = rules.plan(&manifest.resources, &manifest.rules, plan);
-    let is_kept = |id: &str| !plan.report.changes.iter().any(|it| it.section == Section::Rules && it.name == id);
-    let kept = tables.rules.by_id.values().filter(|it| is_kept(&it.id)).map(RuleText::from);
-    let changed = manifest.rules.iter().enumerate().filter(|(_, it)| !is_kept(&it.id));
-    let changed = changed.map(|(at, it)| RuleText { id: &it.id, sql: &it.rawsql, dialect, changed_at: Some(at) });
-    let texts = Vec::from_iter(kept.chain(changed));
-    let checked = schemas::check(compiled, plan);
-    let schemas = schemas::plan(node, checked, &texts, plan);
-    Ok(Writes { tenants, settings, rules, declared, schemas, acl, bans, users, accounts })
+    let Manifest { resources, rules, schemas, settings: values, .. } = manifest;
+    let entries = Entries { resources: &resources, rules: &rules, schemas, settings: &values };
+    let rules = sections::rules::plan(admin, entries, plan).await?;
+    Ok(Writes { tenants, settings, rules, declared, acl, bans, users, accounts })
 }
 
 /// Returns the members that have not confirmed the changes.
@@ -196,7 +176,7 @@ async fn write_sections(
     yes: bool,
     requester: &Requester,
 ) -> Result<Vec<String>> {
-    let (node, Writes { tenants, settings, rules, declared, mut schemas, mut acl, bans, mut users, accounts }) =
+    let (node, Writes { tenants, settings, rules, declared, mut acl, bans, mut users, accounts }) =
         (&admin.node, writes);
     tenants.write(admin).await?;
     if let Some(edits) = settings {
@@ -204,9 +184,7 @@ async fn write_sections(
         changes::apply(admin, edits, Requester { consent: yes.into(), ..requester.clone() }).await?;
     }
     // The first message of a new user finds its rules, and its rights.
-    schemas.write(node).await?;
-    rules.write(admin, yes).await?;
-    schemas.remove(node).await?;
+    rules.write(admin, yes.into()).await?;
     declared.write(node).await?;
     progress::begin_step("ACL rules and bans", 0);
     acl.write(node).await?;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Admin, Refusal, Result, query, query_table};
 
 query_table! {
-    "Buffer" Find(name: String) -> Option<NodeBuffer> = |admin| local_buffers(admin).find(|it| it.name == name);
+    "Buffer" Find(name: String) -> Option<NodeBuffer> = |admin| local_buffers(admin).await.into_iter().find(|it| it.name == name);
 }
 
 /// A buffer on one node.
@@ -19,6 +19,9 @@ pub struct NodeBuffer {
     /// Of a rule's buffer: its action and its rule, as their author has named them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub title: Option<String>,
+    /// The rule or action is removed. The buffer ends when it has neither records nor dead letters.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub removed: bool,
     #[serde(flatten)]
     pub metrics: QueueMetrics,
 }
@@ -29,12 +32,15 @@ pub async fn find_buffer(admin: &Admin, name: &str) -> Result<Vec<NodeBuffer>> {
     if found.is_empty() { Err(Refusal::not_found(format!("there is no buffer {name}"))) } else { Ok(found) }
 }
 
-pub fn local_buffers(admin: &Admin) -> impl Iterator<Item = NodeBuffer> {
+pub async fn local_buffers(admin: &Admin) -> Vec<NodeBuffer> {
+    let tables = admin.rules.lock().await.map(|tables| tables.clone()).unwrap_or_default();
     let (queues, mut titles) = (admin.integration.delivery.queues(), admin.integration.delivery.titles());
-    queues.into_iter().map(move |(name, metrics)| NodeBuffer {
+    let buffer = |(name, metrics): (String, QueueMetrics)| NodeBuffer {
         node: admin.node.name().to_owned(),
         title: titles.remove(&name),
+        removed: tables.find_retired(&name).is_some(),
         name,
         metrics,
-    })
+    };
+    queues.into_iter().map(buffer).collect()
 }

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::fields::Fields;
-use super::store::{KINDS, Tables};
+use super::tables::{KINDS, Tables};
 
 /// The key that marks the rows of this release. The actions of other rows keep the texts of EMQ X.
 pub const STRICT_ROW: &str = "strict_by_default";
@@ -38,10 +38,10 @@ fn action_rows(actions: &[Action]) -> Value {
     actions.iter().map(row).collect()
 }
 
-pub fn read_rule(row: &Value, now: u64) -> Result<Rule, String> {
+pub fn read_rule(row: &Value) -> Result<Rule, String> {
     let fields = Fields::from_json(row, "a rule")?;
     fields.require(&["id", "rawsql", "actions"])?;
-    let created_at = lenient::time(&row["created_at"]).unwrap_or(now);
+    let created_at = lenient::time(&row["created_at"]).unwrap_or(0);
     fields.apply_to_rule(Rule {
         id: fields.text("id")?.unwrap_or_default(),
         enabled: true,
@@ -51,10 +51,10 @@ pub fn read_rule(row: &Value, now: u64) -> Result<Rule, String> {
     })
 }
 
-pub fn read_resource(row: &Value, now: u64) -> Result<Resource, String> {
+pub fn read_resource(row: &Value) -> Result<Resource, String> {
     let fields = Fields::from_json(row, "a resource")?;
     fields.require(&["id", "type"])?;
-    let created_at = lenient::time(&row["created_at"]).unwrap_or(now);
+    let created_at = lenient::time(&row["created_at"]).unwrap_or(0);
     fields.apply_to_resource(Resource {
         id: fields.text("id")?.unwrap_or_default(),
         created_at,

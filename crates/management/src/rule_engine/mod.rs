@@ -1,6 +1,13 @@
-//! The administration of rules and resources: their records, secrets, exports and metrics. The engine itself is in `integration`.
+//! The administration of rules and resources. The engine itself is in `integration`.
+//!
+//! ```text
+//! APIs, apply, imports, rules file → check → draft → backlog (the guard) → rollout → records → store → engine
+//! ```
 
+mod action_ids;
+pub mod backlog;
 pub mod buffers;
+pub mod check;
 pub mod draft;
 pub mod export;
 pub mod fields;
@@ -11,3 +18,4 @@ pub mod rollout;
 pub mod rules_file;
 pub mod secrets;
 pub mod store;
+pub mod tables;

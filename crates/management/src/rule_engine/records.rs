@@ -1,11 +1,12 @@
 //! Rules, resources and shared actions as replicated records (ADR 0042), and their limits.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use integration::defaults::HasParams;
 use integration::definition::{Resource, Rule, SharedAction};
 use node::{RecordKind, RecordMap};
+use rpds::RedBlackTreeMapSync;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -20,9 +21,9 @@ const ID_BYTES_MAX: usize = 256;
 /// A rule, a resource or a shared action.
 pub trait Definition: Clone + Serialize + DeserializeOwned + HasParams {
     const KIND: RecordKind;
-    const COUNT_MAX: usize;
+    const COUNT_MAX: usize = 10_000;
     /// Maximum JSON size of one rule or resource, in bytes.
-    const BYTES_MAX: usize;
+    const BYTES_MAX: usize = 128 << 10;
 
     fn id(&self) -> &str;
 
@@ -32,8 +33,6 @@ pub trait Definition: Clone + Serialize + DeserializeOwned + HasParams {
 
 impl Definition for Rule {
     const KIND: RecordKind = integration::record_kinds::RULES;
-    const COUNT_MAX: usize = 10_000;
-    const BYTES_MAX: usize = 128 << 10;
 
     fn id(&self) -> &str {
         &self.id
@@ -46,8 +45,6 @@ impl Definition for Rule {
 
 impl Definition for SharedAction {
     const KIND: RecordKind = RecordKind("action");
-    const COUNT_MAX: usize = 10_000;
-    const BYTES_MAX: usize = 128 << 10;
 
     fn id(&self) -> &str {
         &self.id
@@ -81,6 +78,18 @@ pub fn encode<T: Definition>(definition: &T, others: usize) -> Result<Value, Str
     if others >= T::COUNT_MAX {
         return Err(format!("a cluster has at most {} {kind}s", T::COUNT_MAX));
     }
+    let record = to_record(definition);
+    if record.to_string().len() > T::BYTES_MAX {
+        return Err(format!("a {kind} has at most {} KB", T::BYTES_MAX >> 10));
+    }
+    // The JSON parser limits the nesting depth. Test with four more levels, because an export adds some.
+    if json!([[[[record]]]]).to_string().parse::<Value>().is_err() {
+        return Err(format!("the {kind} is nested too deeply"));
+    }
+    Ok(record)
+}
+
+pub(super) fn to_record<T: Definition>(definition: &T) -> Value {
     let mut stored = definition.clone();
     stored.prepare_for_storing();
     let mut implied = Vec::new();
@@ -90,14 +99,7 @@ pub fn encode<T: Definition>(definition: &T, others: usize) -> Result<Value, Str
     let mut record = json!(stored);
     record["format"] = FORMAT.into();
     record["implied"] = json!(implied);
-    if record.to_string().len() > T::BYTES_MAX {
-        return Err(format!("a {kind} has at most {} KB", T::BYTES_MAX >> 10));
-    }
-    // The JSON parser limits the nesting depth. Test with four more levels, because an export adds some.
-    if json!([[[[record]]]]).to_string().parse::<Value>().is_err() {
-        return Err(format!("the {kind} is nested too deeply"));
-    }
-    Ok(record)
+    record
 }
 
 pub fn decode<T: Definition>(record: &[u8]) -> Option<T> {
@@ -118,7 +120,9 @@ pub fn decode<T: Definition>(record: &[u8]) -> Option<T> {
 #[derive(Clone, Default)]
 pub struct DefinitionTable<T> {
     records: RecordMap,
-    pub by_id: BTreeMap<String, T>,
+    pub by_id: RedBlackTreeMapSync<String, T>,
+    /// The ids that were written or removed since [`DefinitionTable::unchanged`].
+    pub changed: BTreeSet<String>,
 }
 
 impl<T: Definition> DefinitionTable<T> {
@@ -127,17 +131,27 @@ impl<T: Definition> DefinitionTable<T> {
         if Arc::ptr_eq(&records, &self.records) {
             return false;
         }
-        self.by_id.retain(|id, _| records.contains_key(id.as_str()));
-        for (id, record) in records.iter().filter(|(id, record)| self.records.get(*id) != Some(record)) {
-            if let Some(definition) = decode(record) {
-                self.by_id.insert(id.to_string(), definition);
-            } else {
-                self.by_id.remove(&**id);
+        let earlier = std::mem::replace(&mut self.records, records.clone());
+        earlier.keys().filter(|id| !records.contains_key(*id)).for_each(|id| self.set(id, None));
+        for (id, record) in records.iter().filter(|(id, record)| earlier.get(*id) != Some(record)) {
+            self.set(id, decode(record));
+            if !self.by_id.contains_key(&**id) {
                 tracing::error!(kind = T::KIND.0, %id, "a record of a later version does not run on this node");
             }
         }
-        self.records = records;
         true
+    }
+
+    pub(super) fn set(&mut self, id: &str, definition: Option<T>) {
+        match definition {
+            Some(definition) => self.by_id.insert_mut(id.to_owned(), definition),
+            None => _ = self.by_id.remove_mut(id),
+        }
+        self.changed.insert(id.to_owned());
+    }
+
+    pub(super) fn unchanged(&self) -> DefinitionTable<T> {
+        DefinitionTable { records: self.records.clone(), by_id: self.by_id.clone(), changed: BTreeSet::new() }
     }
 
     pub fn digest(&self) -> [u8; 32] {
@@ -149,7 +163,7 @@ impl<T: Definition> DefinitionTable<T> {
     }
 
     pub fn count_except(&self, id: &str) -> usize {
-        self.by_id.len() - usize::from(self.by_id.contains_key(id))
+        self.by_id.size() - usize::from(self.by_id.contains_key(id))
     }
 
     /// Returns the wanted id, or a random id if none is wanted. `None` if the wanted id is already in use.
@@ -169,6 +183,8 @@ impl DefinitionTable<Resource> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     const RULE: &str = r#"{"id":"r","rawsql":"s","actions":[{"id":"a","name":"inspect","params":{},"fallbacks":[]}],"enabled":true,"on_action_failed":"stop","description":"","created_at":7,"format":1}"#;

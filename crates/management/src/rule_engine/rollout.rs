@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use integration::definition::Rule;
 use node::NodeEvent;
-use tokio::sync::OwnedMutexGuard;
 
+use super::backlog::{self, AtRisk, Threat};
 use super::draft::Draft;
 use super::rules_file;
-use super::store::Tables;
 use crate::access::records;
-use crate::{Admin, Refusal, Result, query, query_table};
+use crate::{Admin, Consent, Result, query, query_table};
+
+const END_WAIT: Duration = Duration::from_secs(2);
 
 query_table! {
     /// The node replies when it uses all rules and resources that it has received.
@@ -51,28 +51,38 @@ pub async fn admit_clients_after_joins(admin: Arc<Admin>) {
     }
 }
 
-/// Writes the changes of a draft, and returns when all running nodes use them. `tables` is the lock under which it was made.
-pub async fn commit(admin: &Admin, tables: OwnedMutexGuard<Tables>, draft: Draft) -> Result<()> {
+/// Writes a draft unless it needs a consent that is missing. Returns when all running nodes use it.
+pub async fn commit(admin: &Admin, mut draft: Draft, consent: Consent) -> Result<()> {
+    let at_risk = guard(admin, &mut draft, consent).await?;
+    write(admin, draft, &at_risk, consent).await
+}
+
+/// Finishes a draft, and refuses it if it needs a consent that is missing.
+pub async fn guard(admin: &Admin, draft: &mut Draft, consent: Consent) -> Result<Vec<AtRisk>> {
+    let at_risk = draft.finish();
+    if !at_risk.is_empty() {
+        draft.unlock();
+        backlog::losses(admin, &at_risk).await?.allow(consent)?;
+    }
+    Ok(at_risk)
+}
+
+/// Writes a finished draft whose losses are allowed.
+pub async fn write(admin: &Admin, mut draft: Draft, at_risk: &[AtRisk], consent: Consent) -> Result<()> {
     if draft.writes.is_empty() {
         return Ok(());
     }
-    records::write(&admin.node, draft.writes.into_iter().collect()).await?;
-    drop(tables);
+    records::write(&admin.node, std::mem::take(&mut draft.writes).into_iter().collect()).await?;
+    draft.unlock();
+    // Without consent these buffers were empty. A record that has come since then is still sent.
+    let doomed = at_risk.iter().filter(|it| it.threat == Threat::Deletion && consent == Consent::Given);
+    backlog::delete_retired(admin, &Vec::from_iter(doomed.map(|it| it.buffer.clone()))).await?;
     apply_on_all_nodes(admin).await?;
-    for id in &draft.rules_with_buffers {
-        delete_removed_action_buffers(admin, id).await?;
-    }
-    for id in &draft.other_rules {
-        // These rules seldom have buffers, so their change does not need a quorum.
-        drop(delete_removed_action_buffers(admin, id).await);
+    if !draft.tables.retired.changed.is_empty() {
+        // Most buffers are empty, and are gone with the answer. A background task ends the others.
+        let ending = backlog::end_if_empty(admin, Vec::from_iter(draft.tables.retired.changed.iter().cloned()));
+        drop(tokio::time::timeout(END_WAIT, ending).await);
+        apply_on_all_nodes(admin).await?;
     }
     Ok(())
-}
-
-/// Deletes a rule's buffers in the Raft log whose actions were removed. All running nodes have stopped writing to them.
-pub async fn delete_removed_action_buffers(admin: &Admin, id: &str) -> Result<()> {
-    let tables = admin.rules.lock().await?;
-    let kept =
-        tables.rules.by_id.get(id).into_iter().flat_map(Rule::all_actions).map(|action| action.id.clone()).collect();
-    admin.integration.engine.delete_buffers(id, kept).await.map_err(Refusal::no_quorum)
 }

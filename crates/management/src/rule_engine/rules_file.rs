@@ -11,27 +11,26 @@ mod tests;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use config::Settings;
-use integration::catalog;
+use futures_util::FutureExt;
 use integration::defaults::HasParams;
-use integration::definition::{Action, Resource, Rule, SharedAction};
-use integration::engine::{check_resource, check_rule, check_shared_action};
-use integration::environment::Environment;
+use integration::definition::{Resource, Rule, SharedAction};
 use integration::sharing::Definitions;
-use integration::warnings::{refuse_resource_mistakes, refuse_rule_mistakes};
-use node::{Node, NodeEvent, RecordKind, RecordMap};
-use platform::Clock;
+use node::{Node, RecordKind, RecordMap};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::draft::{Draft, InTables};
+use super::backlog;
+use super::check::Checked;
+use super::draft::{Draft, Origin};
 use super::export::{read_resource, read_rule, read_shared_actions};
-use super::import::assign_ids;
 use super::records::Definition;
-use super::store::{KINDS, Tables};
 use crate::Admin;
 
+/// The pause before the next attempt at a change that would have deleted records.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const TAKEN: RecordKind = RecordKind("declared");
 const READ_BY: RecordKind = RecordKind("declared_by");
 
@@ -39,7 +38,7 @@ const READ_BY: RecordKind = RecordKind("declared_by");
 type Digests = BTreeMap<String, String>;
 
 /// The content of the setting.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Declaration {
     definitions: Definitions,
     /// The problems that the author of the text has found already. `None` if it has not looked.
@@ -48,9 +47,9 @@ struct Declaration {
     is_blank: bool,
 }
 
-/// Applies the setting after each change, and when the node has left its cluster. Runs until the future is dropped.
+/// Applies the setting after each change, when the node has left its cluster, and while it waits for a buffer.
+/// Runs until the future is dropped.
 pub async fn run(admin: Arc<Admin>) {
-    let is_alone = admin.node.notify_on_events(|event| matches!(event, NodeEvent::LeftCluster));
     // The start applies the first value itself, once the node has the records of its peers.
     let (is_first, admin) = (Cell::new(true), &*admin);
     let after_change = |_| {
@@ -61,15 +60,15 @@ pub async fn run(admin: Arc<Admin>) {
             }
         }
     };
-    let after_leaving = async {
+    let when_due = async {
         loop {
-            is_alone.notified().await;
+            admin.rules.file_is_due.notified().await;
             apply(admin).await;
         }
     };
     tokio::select! {
         () = admin.node.clone().run_with_settings(|settings| settings.rule_engine.definitions.clone(), after_change) => {}
-        () = after_leaving => {}
+        () = when_due => {}
     }
 }
 
@@ -78,28 +77,26 @@ pub async fn apply(admin: &Admin) {
     let node = &admin.node;
     let declaration = match Declaration::parse(node.settings().rule_engine.definitions.reveal()) {
         Ok(declaration) => declaration,
-        Err(why) => return alarm::report(node, &[format!("rule_engine.definitions: {why}")]),
+        Err(why) => return alarm::report(node, &[located(why)]),
     };
-    let members = members(node).await;
-    let Ok(tables) = admin.rules.lock().await else { return };
-    let mut draft = Draft::new(&tables);
-    let history = History::new(node.name(), &members, node.records_of_kinds([TAKEN, READ_BY]));
-    let problems = declaration.add_changes(&history, &mut draft, &admin.integration.engine.environment()).problems;
-    alarm::report(node, &problems);
+    let Some((mut draft, findings)) = declaration.plan(admin).await else { return };
+    alarm::report(node, &findings.problems);
+    if findings.waits {
+        let is_due = admin.rules.file_is_due.clone();
+        platform::task::spawn(tokio::time::sleep(RETRY_PAUSE).map(move |()| is_due.notify_one()));
+    }
     if draft.writes.is_empty() {
         return;
     }
     // These writes lose against those of an operator that this node has not got yet, and do not make a new node count as used.
-    let bytes = |value: Value| value.to_string().into_bytes();
-    node.write_records_low_priority(draft.writes.into_iter().map(|(key, value)| (key, value.map(bytes))).collect())
-        .await;
-    drop(tables);
+    let write = |(key, value): (_, Option<Value>)| (key, value.map(|it| it.to_string().into_bytes()));
+    node.write_records_low_priority(std::mem::take(&mut draft.writes).into_iter().map(write).collect()).await;
+    drop(draft);
     admin.rules.apply().await;
-    for rule in draft.rules_with_buffers {
-        if let Err(refusal) = crate::rule_engine::rollout::delete_removed_action_buffers(admin, &rule).await {
-            tracing::warn!(rule, why = refusal.message, "the buffers of a changed rule remain");
-        }
-    }
+}
+
+fn located(why: String) -> String {
+    format!("rule_engine.definitions: {why}")
 }
 
 async fn members(node: &Node) -> Vec<String> {
@@ -112,44 +109,25 @@ async fn members(node: &Node) -> Vec<String> {
 /// # Errors
 /// The problems of those definitions.
 pub async fn check_change(admin: &Admin, settings: &Settings) -> Result<Vec<String>, Vec<String>> {
-    let (node, located) = (&admin.node, |why| vec![format!("rule_engine.definitions: {why}")]);
-    let declaration = Declaration::parse(settings.rule_engine.definitions.reveal()).map_err(located)?;
-    let history = History::new(node.name(), &members(node).await, node.records_of_kinds([TAKEN, READ_BY]));
-    let mut tables = Tables::default();
-    tables.update(node.records_of_kinds(KINDS));
-    let Findings { changed, refused, .. } =
-        declaration.add_changes(&history, &mut Draft::new(&tables), &admin.integration.engine.environment());
-    if refused.is_empty() { Ok(changed) } else { Err(refused.into_iter().flat_map(located).collect()) }
+    let declaration =
+        Declaration::parse(settings.rule_engine.definitions.reveal()).map_err(|why| vec![located(why)])?;
+    let (_, Findings { changed, refused, .. }) =
+        declaration.plan(admin).await.ok_or_else(|| vec!["the node stops".to_owned()])?;
+    if refused.is_empty() { Ok(changed) } else { Err(refused.into_iter().map(located).collect()) }
 }
 
-/// Returns the problems of the definitions in the settings of a node that may not run. An action whose resource is not among them is
-/// left out, as the API may have created that.
+/// Returns the problems of the definitions in the settings of a node that may not run.
 pub fn check_definitions(settings: &Settings) -> Vec<String> {
-    let located = |why| format!("rule_engine.definitions: {why}");
-    let mut declaration = match Declaration::parse(settings.rule_engine.definitions.reveal()) {
+    let name = &settings.node.name;
+    let problems = match Declaration::parse(settings.rule_engine.definitions.reveal()) {
         // The translation of EMQX 5 has its own report.
-        Ok(Declaration { problems: Some(_), .. }) => return Vec::new(),
-        Ok(declaration) => declaration,
-        Err(why) => return vec![located(why)],
+        Ok(Declaration { problems: Some(_), .. }) => Vec::new(),
+        Ok(declaration) => Draft::without_cluster(name, Origin::RulesFile, |draft| {
+            declaration.add_changes(&History::new(name, &[], Default::default()), draft, None).problems
+        }),
+        Err(why) => vec![why],
     };
-    let Definitions { resources, rules, .. } = &mut declaration.definitions;
-    let is_known = |action: &Action| {
-        let resource = json!(action.params)["$resource"].as_str().map(str::to_owned);
-        !action.is_reference() && resource.is_none_or(|id| resources.iter().any(|it| it.id == id))
-    };
-    for rule in rules {
-        rule.actions.retain(is_known);
-        rule.actions.iter_mut().for_each(|action| action.fallbacks.retain(is_known));
-    }
-    let scratch = std::env::temp_dir().join(format!("emqx-check-{:x}", u128::from_ne_bytes(platform::random::bytes())));
-    let (name, mut draft) = (&settings.node.name, Draft::new(&Tables::default()));
-    let found = declaration.add_changes(
-        &History::new(name, &[], Default::default()),
-        &mut draft,
-        &Environment::new(name, &scratch),
-    );
-    drop(std::fs::remove_dir_all(scratch));
-    found.problems.into_iter().map(located).collect()
+    problems.into_iter().map(located).collect()
 }
 
 /// The result of one reading of the setting.
@@ -158,6 +136,8 @@ struct Findings {
     /// The keys of the new, changed and removed definitions, and the problems among them for which a reload fails.
     changed: Vec<String>,
     refused: Vec<String>,
+    /// True if a change is held back, because it would delete records.
+    waits: bool,
 }
 
 /// The digests that the cluster has stored.
@@ -216,146 +196,99 @@ impl Declaration {
         let mut definitions = Definitions::default();
         for (row, number) in rows("resources") {
             let located = |why: String| format!("resource {number}: {why}");
-            definitions.resources.push(read_resource(row, 0).map_err(located)?);
+            definitions.resources.push(read_resource(row).map_err(located)?);
             definitions.shared_actions.extend(read_shared_actions(row).map_err(located)?);
         }
         for (row, number) in rows("rules") {
-            definitions.rules.push(read_rule(row, 0).map_err(|why| format!("rule {number}: {why}"))?);
+            definitions.rules.push(read_rule(row).map_err(|why| format!("rule {number}: {why}"))?);
         }
         Ok(Declaration { definitions, problems: serde_json::from_value(all["problems"].clone()).ok(), is_blank: false })
     }
 
-    /// Adds the new and removed definitions to a draft.
-    fn add_changes(self, history: &History<'_>, draft: &mut Draft, environment: &Environment) -> Findings {
+    fn origin(&self) -> Origin {
+        if self.problems.is_some() { Origin::FilesOfEmqx5 } else { Origin::RulesFile }
+    }
+
+    /// Returns a finished draft that deletes no record, as nobody can be asked. `None` if the node stops.
+    async fn plan(self, admin: &Admin) -> Option<(Draft, Findings)> {
+        let (node, mut obstacle) = (&admin.node, None::<String>);
+        let members = members(node).await;
+        loop {
+            let mut draft = Draft::begin(admin, self.origin()).await.ok()?;
+            let history = History::new(node.name(), &members, node.records_of_kinds([TAKEN, READ_BY]));
+            let (findings, at_risk) =
+                (self.clone().add_changes(&history, &mut draft, obstacle.as_deref()), draft.finish());
+            if at_risk.is_empty() || obstacle.is_some() {
+                return Some((draft, findings));
+            }
+            draft.unlock();
+            obstacle = Some(match backlog::losses(admin, &at_risk).await {
+                Ok(losses) if losses.0.is_empty() => return Some((draft, findings)),
+                Ok(losses) => format!("with this file {}", losses.into_sentences().join(", ")),
+                Err(_) => "the waiting records cannot be counted without a quorum".to_owned(),
+            });
+        }
+    }
+
+    /// Adds the new, changed and removed definitions to a draft. With an `obstacle` it adds only the new ones.
+    fn add_changes(self, history: &History<'_>, draft: &mut Draft, obstacle: Option<&str>) -> Findings {
         let Definitions { resources, shared_actions, rules } = self.definitions;
+        let (digests, invalid, new_and_invalid, unstored, changed) = Default::default();
+        let mut pass = Pass { history, draft, obstacle, digests, invalid, new_and_invalid, unstored, changed };
         // An installation of EMQX 5 may have rules that can never run here. They must not stop each reload.
-        let (is_strict, before) = (self.problems.is_none(), draft.tables.clone());
-        let mut pass = Pass {
-            history,
-            draft,
-            digests: Digests::new(),
-            invalid: Vec::new(),
-            unstored: Vec::new(),
-            changed: Vec::new(),
-            new_and_invalid: Vec::new(),
-            now: Clock::epoch().0,
-        };
-        for resource in resources {
-            pass.take(resource, |resource, draft, now| {
-                let earlier = draft.tables.resources.by_id.get(&resource.id).map(|it| it.created_at);
-                resource.created_at = creation_time(resource.created_at, earlier, now);
-                draft.tables.expand_resource(resource);
-                resource.config.check(catalog::resource_type(&resource.type_name)?.fields)?;
-                let is_changed = before.resources.by_id.get(&resource.id).is_some_and(|it| it != resource);
-                if is_strict {
-                    refuse_resource_mistakes(resource, before.resources.by_id.get(&resource.id))?;
-                }
-                if is_strict && is_changed { check_resource(&mut resource.clone(), environment) } else { Ok(()) }
-            });
-        }
-        for action in shared_actions {
-            pass.take(action, |action, draft, now| {
-                let earlier = draft.tables.shared_actions.by_id.get(&action.id).map(|it| it.created_at);
-                action.created_at = creation_time(action.created_at, earlier, now);
-                if !is_strict {
-                    action.keep_former_texts();
-                }
-                let resource = draft.tables.resources.by_id.get(action.resource()).cloned();
-                check_shared_action(action, resource.as_slice(), environment)
-            });
-        }
-        let mut broken = Vec::new();
-        for rule in rules {
-            pass.take(rule, |rule, draft, now| {
-                let earlier = draft.tables.rules.by_id.get(&rule.id);
-                rule.created_at = creation_time(rule.created_at, earlier.map(|it| it.created_at), now);
-                if !is_strict {
-                    rule.keep_former_texts();
-                }
-                draft.tables.expand_rule(rule);
-                assign_ids(rule, earlier);
-                let resources = draft.tables.resources.used_by(rule);
-                let statement = check_rule(rule, &resources, environment).map_err(|why| {
-                    let has_run =
-                        |it: &Rule| check_rule(&mut it.clone(), &before.resources.used_by(it), environment).is_ok();
-                    broken.extend(
-                        earlier.filter(|it| has_run(it)).map(|it| format!("{}/{}: {why}", Rule::KIND.0, it.id)),
-                    );
-                    why.to_string()
-                })?;
-                if is_strict {
-                    refuse_rule_mistakes(rule, earlier, &resources, environment)?;
-                }
-                let mistake =
-                    earlier.filter(|it| is_strict && *it != rule).and_then(|_| find_mistake(rule, statement.topics()));
-                statement.missing_features().first().cloned().or(mistake).map_or(Ok(()), Err)
-            });
-        }
-        broken.retain(|problem| !pass.unstored.iter().any(|known| known.starts_with(problem)));
-        let mistakes =
-            if is_strict { [std::mem::take(&mut pass.new_and_invalid), broken].concat() } else { Vec::new() };
+        let is_strict = self.problems.is_none();
+        resources.into_iter().for_each(|resource| pass.take(resource, false));
+        shared_actions.into_iter().for_each(|action| pass.take(action, !is_strict));
+        rules.into_iter().for_each(|rule| pass.take(rule, !is_strict));
+        let resources = &pass.draft.tables.resources;
+        let changed = resources.changed.iter().filter_map(|id| resources.by_id.get(id));
+        let broken =
+            changed.filter_map(|it| Some(format!("resource/{}: {}", it.id, pass.draft.check_users_of(it).err()?)));
+        let mistakes = Vec::from_iter(pass.new_and_invalid.iter().cloned().chain(broken).filter(|_| is_strict));
         let has_mistake = !mistakes.is_empty() || (is_strict && !pass.unstored.is_empty());
-        pass.finish(match (self.is_blank, has_mistake) {
+        pass.finish(obstacle.or(match (self.is_blank, has_mistake) {
             (true, _) => Some("the file is empty, and only {} removes all definitions"),
             (_, true) => Some("a file with a mistake removes nothing"),
             _ => None,
-        });
+        }));
         let refused = [mistakes, pass.unstored.clone()].concat();
-        Findings {
-            problems: [self.problems.unwrap_or(pass.invalid), pass.unstored].concat(),
-            changed: pass.changed,
-            refused,
-        }
+        let problems = [self.problems.unwrap_or(pass.invalid), pass.unstored].concat();
+        Findings { problems, changed: pass.changed, refused, waits: obstacle.is_some() }
     }
-}
-
-/// Finds a cause for which a changed rule would silently do nothing.
-pub fn find_mistake(rule: &Rule, topics: &[String]) -> Option<String> {
-    let filter = topics.iter().find(|topic| !mqtt::topic::valid_filter(topic, None));
-    let action = rule.all_actions().find(|action| action.is_reference()).and_then(Action::shared_id);
-    filter
-        .map(|it| format!("{it} is no valid topic filter"))
-        .or(action.map(|id| format!("there is no shared action {id}")))
-}
-
-fn creation_time(declared: u64, earlier: Option<u64>, now: u64) -> u64 {
-    Some(declared).filter(|time| *time > 0).or(earlier).unwrap_or(now)
 }
 
 /// One reading of the setting.
 struct Pass<'a> {
     history: &'a History<'a>,
     draft: &'a mut Draft,
+    /// The reason why no stored definition may change.
+    obstacle: Option<&'a str>,
     digests: Digests,
     /// The definitions that are stored, and cannot run.
     invalid: Vec<String>,
     new_and_invalid: Vec<String>,
     unstored: Vec<String>,
     changed: Vec<String>,
-    /// It grows with each definition, as rules run in the order of their creation.
-    now: u64,
 }
 
 impl Pass<'_> {
-    /// Completes and checks a definition by `prepare`, and stores it if it is new. An invalid one replaces no other. If there
-    /// is none, it is stored, so that the API shows it with its error.
-    fn take<T: InTables>(
-        &mut self,
-        mut definition: T,
-        prepare: impl FnOnce(&mut T, &Draft, u64) -> Result<(), String>,
-    ) {
+    /// Checks a definition, and stores it if its text has changed. An invalid one replaces no other. If there is none, it is
+    /// stored, so that the API shows it with its error.
+    fn take<T: Checked>(&mut self, mut definition: T, keeps_former_texts: bool) {
         let key = format!("{}/{}", T::KIND.0, definition.id());
         let digest = auth::passwords::hex(&Sha256::digest(json!(definition).to_string())[..16]);
         if self.digests.contains_key(&key) {
             return self.unstored.push(format!("{key}: two definitions have this id"));
         }
-        self.now += 1;
-        let outcome = prepare(&mut definition, self.draft, self.now);
-        let problem = outcome.as_ref().err().map(|why| format!("{key}: {why}"));
+        if keeps_former_texts {
+            HasParams::keep_former_texts(&mut definition);
+        }
+        let mistake = definition.complete_and_check(self.draft).err().map(String::from);
+        let problem = mistake.as_ref().map(|why| format!("{key}: {why}"));
         if self.history.is_new(&key, &digest) {
             let has_earlier = T::table(&mut self.draft.tables).by_id.contains_key(definition.id());
-            let outcome = outcome.or_else(|why| if has_earlier { Err(why) } else { Ok(()) });
-            if let Err(why) = outcome.and_then(|()| self.draft.put(definition)) {
+            let refusal = mistake.or(self.obstacle.map(str::to_owned)).filter(|_| has_earlier);
+            if let Some(why) = refusal.or_else(|| self.draft.put(definition).err()) {
                 return self.keep_earlier(key, &why);
             }
             self.draft.writes.insert(TAKEN.key(&key), Some(json!({"format": 1, "digest": digest})));
@@ -376,7 +309,7 @@ impl Pass<'_> {
 
     /// Says which rule needs a resource or a shared action.
     fn find_user(&self, kind: &str, id: &str) -> Option<String> {
-        let Tables { rules, resources, .. } = &self.draft.tables;
+        let (rules, resources) = (&self.draft.tables.rules, &self.draft.tables.resources);
         let uses_it = |rule: &&Rule| match kind {
             _ if kind == Resource::KIND.0 => resources.used_by(rule).iter().any(|it| it.id == id),
             _ => kind == SharedAction::KIND.0 && rule.all_actions().any(|action| action.shared_id() == Some(id)),

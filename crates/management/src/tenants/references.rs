@@ -2,7 +2,7 @@
 
 use node::Node;
 
-use crate::rule_engine::store::KINDS;
+use crate::rule_engine::tables::KINDS;
 
 /// True if a text has the prefix of a tenant, or compares the column `tenant` with its name.
 pub fn names_tenant(text: &str, name: &str) -> bool {
@@ -15,7 +15,8 @@ pub fn names_tenant(text: &str, name: &str) -> bool {
 /// Describes each such thing that this node knows.
 pub fn find(node: &Node, name: &str) -> Vec<String> {
     let mut found = Vec::new();
-    for kind in KINDS {
+    // The last kind has the removed actions, which take no messages.
+    for kind in KINDS.into_iter().take(3) {
         let records = node.records(kind).all();
         let naming = records.iter().filter(|(_, record)| names_tenant(&String::from_utf8_lossy(record), name));
         found.extend(naming.map(|(id, _)| format!("the {} {id}", kind.0.replace('_', " "))));

@@ -106,7 +106,9 @@ impl Transfer {
                 record.map_err(|faults| Failure::import(format!("the ACL file: {}", faults.join("; "))))?;
             data.more_records.push(Record { kind: "ACL file", key, value: value.unwrap_or_default(), written_at: 0 });
         }
-        crate::schemas::export::add_records(&self.node, &mut data).map_err(Failure::import)?;
+        let (rows, tenants) = (std::mem::take(&mut data.schemas), data.tenants());
+        let schemas = crate::schemas::export::records(&self.node, rows, &tenants, &data.rule_records);
+        data.more_records.extend(schemas.map_err(Failure::import)?);
         crate::streams::export::add_records(&self.node, &mut data).map_err(Failure::import)?;
         let owners = crate::manifest::owners::Owners::of_node(&self.node);
         let sets = data.applied_sets.iter().filter_map(|(id, keys)| owners.merged_with(id, keys));

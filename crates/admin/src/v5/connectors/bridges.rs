@@ -4,13 +4,12 @@ use emqx5::rules::Unsupported;
 use emqx5::rules::documents::Name;
 use integration::definition::Resource;
 use management::Admin;
-use management::rule_engine::draft::Draft;
 use management::rule_engine::rollout::commit;
-use management::rule_engine::store::Tables;
+use management::rule_engine::tables::Tables;
 use serde_json::{Value, json};
 
 use super::views::{Overview, document_of, find, name_in_body, name_in_path};
-use super::{enabled_in_path, remove_channel, set_enabled};
+use super::{begin, enabled_in_path, remove_channel, set_enabled};
 use crate::v5::rules::documents::{Item, Section, merge, without};
 use crate::v5::rules::metrics::Counted;
 use crate::v5::rules::storing::add_document;
@@ -94,8 +93,8 @@ pub(super) async fn metrics(admin: &Admin, request: Request) -> Result<Reply> {
 }
 
 pub(super) async fn create(admin: &Admin, request: Request) -> Result<Reply> {
-    let (body, tables) = (Value::Object(request.body()?), admin.rules.lock().await?);
-    let (name, mut draft) = (name_in_body(&body)?, Draft::new(&tables));
+    let (body, (mut draft, tables)) = (Value::Object(request.body()?), begin(admin).await?);
+    let name = name_in_body(&body)?;
     if !parts(&tables, &name).is_empty() || Section::Connectors.find(&tables, &name).is_some() {
         return Err(Error::already_exists("bridge already exists"));
     }
@@ -103,13 +102,14 @@ pub(super) async fn create(admin: &Admin, request: Request) -> Result<Reply> {
     if parts(&draft.tables, &name).is_empty() {
         return Err(Error::bad_request("a bridge needs ingress or egress"));
     }
-    commit(admin, tables, draft).await?;
+    commit(admin, draft, request.consent()).await?;
     Reply::created(&checked_view(admin, &name).await?)
 }
 
 pub(super) async fn update(admin: &Admin, request: Request) -> Result<Reply> {
-    let (name, body, tables) = (name_in_path(&request)?, Value::Object(request.body()?), admin.rules.lock().await?);
-    let (mut draft, earlier) = (Draft::new(&tables), existing_parts(&tables, &name)?);
+    let (name, body, (mut draft, tables)) =
+        (name_in_path(&request)?, Value::Object(request.body()?), begin(admin).await?);
+    let earlier = existing_parts(&tables, &name)?;
     // The change would also reach the others that use a connector of this name.
     let connector = Section::Connectors.find(&tables, &name).map(Item::id);
     if users(&tables, connector).iter().any(|user| user.name() != name) {
@@ -124,7 +124,7 @@ pub(super) async fn update(admin: &Admin, request: Request) -> Result<Reply> {
         }
     }
     add_document(admin, &mut draft, document_of("bridges", &name, body)?, Unsupported::Refuse)?;
-    commit(admin, tables, draft).await?;
+    commit(admin, draft, request.consent()).await?;
     Reply::ok(&checked_view(admin, &name).await?)
 }
 
@@ -134,21 +134,20 @@ fn users<'t>(tables: &'t Tables, connector: Option<&str>) -> Vec<Item<'t>> {
 }
 
 pub(super) async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
-    let tables = admin.rules.lock().await?;
-    let mut draft = Draft::new(&tables);
+    let (mut draft, tables) = begin(admin).await?;
     for (_, item) in existing_parts(&tables, &name_in_path(&request)?)? {
         remove_channel(&mut draft, item, request.query("also_delete_dep_actions") == Some("true"))?;
-        if let Some(connector) = item.connector().filter(|id| !super::is_used(&draft.tables, id)) {
+        if let Some(connector) = item.connector().filter(|id| draft.tables.users_of(id).next().is_none()) {
             draft.remove::<Resource>(connector);
         }
     }
-    commit(admin, tables, draft).await?;
+    commit(admin, draft, request.consent()).await?;
     Reply::no_content()
 }
 
 pub(super) async fn enable(admin: &Admin, request: Request) -> Result<Reply> {
-    let (is_enabled, tables) = (enabled_in_path(&request)?, admin.rules.lock().await?);
-    let (mut draft, name) = (Draft::new(&tables), name_in_path(&request)?);
+    let (is_enabled, (mut draft, tables)) = (enabled_in_path(&request)?, begin(admin).await?);
+    let name = name_in_path(&request)?;
     for (_, item) in existing_parts(&tables, &name)? {
         set_enabled(&mut draft, item, is_enabled)?;
         let is_own = |id: &&str| is_enabled || users(&tables, Some(id)).iter().all(|user| user.name() == name);
@@ -156,6 +155,6 @@ pub(super) async fn enable(admin: &Admin, request: Request) -> Result<Reply> {
             set_enabled(&mut draft, Item::Resource(connector), is_enabled)?;
         }
     }
-    commit(admin, tables, draft).await?;
+    commit(admin, draft, request.consent()).await?;
     Reply::no_content()
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use emqx5::rules::documents::Name;
 use integration::engine::ResourceStatus;
 use management::Admin;
-use management::rule_engine::store::Tables;
+use management::rule_engine::tables::Tables;
 use serde_json::{Value, json};
 
 use crate::api::resources::statuses_by_node;

@@ -3,7 +3,7 @@
 use emqx5::rules::documents::{self, Name, is_source};
 use integration::definition::{Resource, Rule, SharedAction};
 use management::rule_engine::secrets;
-use management::rule_engine::store::Tables;
+use management::rule_engine::tables::Tables;
 use serde_json::{Map, Value};
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use integration::engine::{ActionMetrics, RuleStatus};
 use integration::source::SourceMetrics;
 use management::Admin;
-use management::rule_engine::store::Tables;
+use management::rule_engine::tables::Tables;
 use serde_json::{Value, json};
 
 use super::documents::Item;

@@ -6,14 +6,10 @@ use emqx5::rules::documents::{Name, OWN_FUNCTION, action_of_rule, is_source};
 use emqx5::rules::{Unsupported, merge_params};
 use integration::defaults::HasParams;
 use integration::definition::{Action, Resource, Rule, SharedAction};
-use integration::engine::{check_resource, check_rule, check_shared_action};
-use integration::environment::Environment;
-use integration::warnings::refuse_rule_mistakes;
 use management::Admin;
+use management::rule_engine::check::Checked;
 use management::rule_engine::draft::Draft;
-use management::rule_engine::import::inherit_action_ids;
 use management::rule_engine::secrets;
-use platform::Clock;
 use serde_json::Value;
 
 use super::documents::Section;
@@ -38,8 +34,7 @@ pub(in crate::v5) fn add_document(
     let read =
         emqx5::translate_json(&document, &admin.node.settings().root, |root| emqx5::rules::read(root, unsupported));
     let (definitions, problems) = read.map_err(Error::bad_request)?;
-    let environment = admin.integration.engine.environment();
-    let mut storing = Storing { draft, environment, unsupported, problems, now: Clock::epoch().0 };
+    let mut storing = Storing { draft, unsupported, problems };
     for resource in definitions.resources {
         let name = Name::of_resource(&resource).id();
         storing.add_resource(resource).map_err(|why| Error::bad_request(format!("{name}: {why}")))?;
@@ -76,10 +71,8 @@ fn take_unchanged_actions(rule: &mut Value, earlier: &Rule) -> std::result::Resu
 
 struct Storing<'d> {
     draft: &'d mut Draft,
-    environment: Environment,
     unsupported: Unsupported,
     problems: Vec<String>,
-    now: u64,
 }
 
 type Outcome = std::result::Result<(), String>;
@@ -99,11 +92,7 @@ impl Storing<'_> {
         if let Some(connector) = resource.connection().map(|id| self.connector_id(id)).transpose()? {
             resource.config.0.insert("connection".into(), connector.into());
         }
-        tables.expand_resource(&mut resource);
-        secrets::restore_resource_secrets(&mut resource, earlier)?;
-        let outcome = check_resource(&mut resource, &self.environment);
-        self.judge(&resource.id, outcome)?;
-        self.draft.put(Resource { created_at: self.creation_time(resource.created_at), ..resource })
+        self.store(resource)
     }
 
     fn add_action(&mut self, mut action: SharedAction) -> Outcome {
@@ -117,12 +106,8 @@ impl Storing<'_> {
         } else if self.unsupported == Unsupported::Report {
             action.keep_former_texts();
         }
-        let resource = tables.resources.by_id.get(&connector).cloned();
         action.params.0.insert("$resource".into(), connector.into());
-        secrets::restore_shared_action_secrets(&mut action, earlier)?;
-        let outcome = check_shared_action(&mut action, resource.as_slice(), &self.environment);
-        self.judge(&action.id, outcome)?;
-        self.draft.put(SharedAction { created_at: self.creation_time(action.created_at), ..action })
+        self.store(action)
     }
 
     fn add_rule(&mut self, mut rule: Rule, kept: KeptActions) -> Outcome {
@@ -142,13 +127,7 @@ impl Storing<'_> {
             rule.keep_former_texts();
         }
         rule.collapse();
-        tables.expand_rule(&mut rule);
-        inherit_action_ids(&mut rule, earlier);
-        let resources = tables.resources.used_by(&rule);
-        let outcome = check_rule(&mut rule, &resources, &self.environment).map(drop).map_err(|why| why.to_string());
-        let outcome = outcome.and_then(|()| refuse_rule_mistakes(&rule, earlier, &resources, &self.environment));
-        self.judge(&rule.id, outcome)?;
-        self.draft.put(Rule { created_at: self.creation_time(rule.created_at), ..rule })
+        self.store(rule)
     }
 
     /// Returns the id of the resource for a connector `TYPE:NAME`.
@@ -159,18 +138,15 @@ impl Storing<'_> {
             .ok_or_else(|| format!("connector_not_found: there is no connector {name}"))
     }
 
-    /// Passes on the failure of a check, or only notes it.
-    fn judge(&mut self, id: &str, outcome: Outcome) -> Outcome {
-        match outcome {
-            Err(why) if self.unsupported == Unsupported::Report => {
-                self.problems.push(format!("{id}: cannot run: {why}"))
+    /// Checks and adds a definition. A configuration may have one that cannot run, which is only noted.
+    fn store(&mut self, mut definition: impl Checked) -> Outcome {
+        definition.complete(self.draft)?;
+        match definition.check(self.draft) {
+            Err(invalid) if self.unsupported == Unsupported::Report => {
+                self.problems.push(format!("{}: cannot run: {}", definition.id(), invalid.why))
             }
-            other => return other,
+            outcome => drop(outcome?),
         }
-        Ok(())
-    }
-
-    fn creation_time(&self, given: u64) -> u64 {
-        if given == 0 { self.now } else { given }
+        self.draft.put(definition)
     }
 }

@@ -5,10 +5,10 @@ use config::cluster_values::{self, normalize_boolean_word, object_prefix};
 use config::secrets::{HIDDEN, redacted_value};
 use node::Node;
 
-use crate::manifest::backlog::Buffer;
 use crate::manifest::owners::{EntryKey, Section};
 use crate::manifest::plan::Plan;
 use crate::plugins::handle::ApplyMode;
+use crate::rule_engine::backlog::{AtRisk, Threat};
 use crate::settings::changes::{edit_settings, losses};
 use crate::settings::edits::EditRequest;
 use crate::settings::history::History;
@@ -82,11 +82,11 @@ pub async fn plan(
 }
 
 /// Returns the buffer of the bridge or the web hook that a key belongs to.
-fn buffer_of(key: &str) -> Option<Buffer> {
+fn buffer_of(key: &str) -> Option<AtRisk> {
     let of_bridge = object_prefix(key).and_then(|object| object.strip_prefix("bridge.mqtt."));
     let name =
         of_bridge.map(|name| format!("bridge:{name}")).or(key.starts_with("web.hook.").then(|| "web_hook".into()));
-    Some(Buffer { name: name?, is_replicated: false })
+    Some(AtRisk { buffer: name?, threat: Threat::Age, is_replicated: false })
 }
 
 pub fn dump(node: &Node) -> ClusterValues {

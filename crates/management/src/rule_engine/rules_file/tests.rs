@@ -1,6 +1,9 @@
 use std::path::Path;
 
+use integration::environment::Environment;
+
 use super::*;
+use crate::rule_engine::tables::{KINDS, Tables};
 
 /// The records of a cluster, by their keys.
 #[derive(Default)]
@@ -23,13 +26,12 @@ impl Cluster {
         let (mut tables, members) =
             (Tables::default(), members.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
         tables.update(KINDS.map(|kind| self.records(kind)));
-        let (mut draft, history) =
-            (Draft::new(&tables), History::new(node, &members, [TAKEN, READ_BY].map(|kind| self.records(kind))));
-        let declaration = Declaration::parse(&json!({"rules": rules}).to_string()).unwrap();
-        assert_eq!(
-            declaration.add_changes(&history, &mut draft, &Environment::new(node, Path::new("/nowhere"))).problems,
-            [""; 0]
+        let (mut draft, history) = (
+            Draft::new(&tables, Environment::new(node, Path::new("/nowhere")), Origin::RulesFile),
+            History::new(node, &members, [TAKEN, READ_BY].map(|kind| self.records(kind))),
         );
+        let declaration = Declaration::parse(&json!({"rules": rules}).to_string()).unwrap();
+        assert_eq!(declaration.add_changes(&history, &mut draft, None).problems, [""; 0]);
         for (key, value) in draft.writes {
             drop(match value {
                 Some(value) => self.0.insert(key, value),

@@ -1,0 +1,233 @@
+//! Counts the records and dead letters that a change would delete, and ends the buffers of removed actions (ADR 0177).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use integration::delivery::Contents;
+use tokio::time::{Instant, sleep};
+
+use super::records::Definition;
+use super::tables::{KINDS, Retired, Tables};
+use crate::access::records;
+use crate::{Admin, Losses, Refusal, Result, Scope, query, query_table};
+
+/// Time in which a working receiver takes the records that wait when a change begins.
+const FLOW_WAIT: Duration = Duration::from_secs(3);
+const POLL: Duration = Duration::from_millis(100);
+const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+const NAMES_IN_QUERY: usize = 200;
+/// The pause between two looks at the buffers of removed actions doubles from the first value to the second.
+const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(8)];
+/// An upper bound of the memory that a record needs beside its data.
+const RECORD_BYTES: u64 = 256;
+
+query_table! {
+    /// Each buffer with a flag that is true if it belongs to a removed action. `None` without a quorum.
+    "BufferContents1" Count(names: Vec<String>) -> Option<Vec<(Contents, bool)>> = |admin| count_here(admin, &names).await;
+}
+
+/// A buffer that a change could harm.
+#[derive(Clone)]
+pub struct AtRisk {
+    pub buffer: String,
+    pub threat: Threat,
+    /// True for `at_least_once`. With a Raft log, an absent member then has no records of its own.
+    pub is_replicated: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Threat {
+    /// All records and dead letters are deleted.
+    Deletion,
+    DeletionOfLetters,
+    /// The records stay, but nothing sends them.
+    NoResource,
+    /// A lower limit of the age of records.
+    Age,
+    /// A lower limit of the bytes on each node.
+    Size(u64),
+    LetterSize(u64),
+}
+
+impl AtRisk {
+    /// Returns the buffers that are deleted together with a removed action.
+    pub fn with_action(tables: &Tables, retired: &Retired) -> Vec<AtRisk> {
+        let is_replicated = retired.rule.all_actions().any(|action| action.params.is_at_least_once());
+        let at_risk = |buffer| AtRisk { buffer, threat: Threat::Deletion, is_replicated };
+        tables.buffers_of(retired).into_iter().map(at_risk).collect()
+    }
+
+    /// Describes the harm, and says whether it may pass as records are sent. `waited` is the time since the first count.
+    fn describe(&self, census: &Census, waited: Duration) -> Option<(String, bool)> {
+        let (name, parts) = (&self.buffer, census.parts(&self.buffer));
+        let (records, letters) = census.totals(name);
+        let is_stuck =
+            parts.clone().any(|it| u128::from(it.own.oldest_ms.max(it.replicated.oldest_ms)) >= waited.as_millis());
+        // A buffer drops records by whole files, and a little before its limit.
+        let exceeds = |limit| parts.clone().any(|it| it.own.bytes + it.own.records * RECORD_BYTES > limit / 2);
+        let text = match self.threat {
+            Threat::Deletion if records > 0 && letters > 0 => {
+                format!("{records} records and {letters} dead letters of the buffer {name} are deleted")
+            }
+            Threat::Deletion if records > 0 => format!("{records} records of the buffer {name} are deleted"),
+            Threat::Deletion | Threat::DeletionOfLetters if letters > 0 => {
+                return Some((format!("{letters} dead letters of the buffer {name} are deleted"), false));
+            }
+            Threat::LetterSize(limit) if parts.clone().any(|it| it.replicated.letter_bytes > limit) => {
+                return Some((format!("up to {letters} dead letters of the buffer {name} are deleted"), false));
+            }
+            Threat::NoResource if records > 0 => {
+                format!("{records} records of the buffer {name} are not sent until its action has a resource again")
+            }
+            Threat::Age if records > 0 && is_stuck => {
+                format!("up to {records} records of the buffer {name} are deleted")
+            }
+            Threat::Size(limit) if records > 0 && exceeds(limit) => {
+                format!("up to {records} records of the buffer {name} are deleted")
+            }
+            _ => return None,
+        };
+        Some((text, true))
+    }
+}
+
+/// Buffers as the members have counted them.
+#[derive(Default)]
+pub struct Census {
+    by_name: BTreeMap<String, Vec<(Contents, bool)>>,
+    /// The members without an answer.
+    silent: BTreeSet<String>,
+}
+
+impl Census {
+    /// Fails without a quorum. The caller must not hold the lock of the tables.
+    pub async fn take(admin: &Admin, names: &[String]) -> Result<Census> {
+        let silent = admin.node.cluster_status().await.stopped_nodes.into_iter().collect();
+        let mut census = Census { silent, ..Census::default() };
+        for part in names.chunks(NAMES_IN_QUERY) {
+            for (node, reply) in
+                query::query_scope_outcomes(admin, Scope::Cluster, ANSWER_LIMIT, Count(part.to_vec())).await?
+            {
+                let Ok(Some(counts)) = reply else {
+                    census.silent.insert(node);
+                    continue;
+                };
+                part.iter().zip(counts).for_each(|(name, it)| census.by_name.entry(name.clone()).or_default().push(it));
+            }
+            let is_minority = !admin.node.has_raft_log() && census.parts(&part[0]).count() < census.silent.len();
+            if is_minority || census.silent.contains(admin.node.name()) {
+                return Err(Refusal::no_quorum(
+                    "the waiting records cannot be counted without a quorum. Nothing has changed".into(),
+                ));
+            }
+        }
+        Ok(census)
+    }
+
+    fn parts(&self, name: &str) -> impl Iterator<Item = &Contents> + Clone {
+        self.by_name.get(name).into_iter().flatten().map(|(contents, _)| contents)
+    }
+
+    /// Returns the numbers of records and of dead letters.
+    pub fn totals(&self, name: &str) -> (u64, u64) {
+        let total = |of: fn(&integration::delivery::Backlog) -> u64| {
+            let replicated = self.parts(name).map(|it| of(&it.replicated)).max().unwrap_or(0);
+            replicated + self.parts(name).map(|it| of(&it.own)).sum::<u64>()
+        };
+        (total(|it| it.records), total(|it| it.dead_letters))
+    }
+}
+
+async fn count_here(admin: &Admin, names: &[String]) -> Option<Vec<(Contents, bool)>> {
+    // The order matters: the shards stop writing to a removed action, their last records are committed, and the count follows.
+    let tables = admin.rules.lock().await.ok()?.clone();
+    admin.node.read_through_quorum().await.then_some(())?;
+    let mut counts = Vec::new();
+    for name in names {
+        counts.push((admin.integration.delivery.contents(name).await?, tables.find_retired(name).is_some()));
+    }
+    Some(counts)
+}
+
+/// Names the records and dead letters that are at risk, after working receivers had the time to take theirs.
+///
+/// # Errors
+/// A buffer is at risk, and there is no quorum.
+pub async fn losses(admin: &Admin, at_risk: &[AtRisk]) -> Result<Losses> {
+    let names = Vec::from_iter(BTreeSet::from_iter(at_risk.iter().map(|it| it.buffer.clone())));
+    let (began, mut waited) = (Instant::now(), Duration::ZERO);
+    loop {
+        let census = Census::take(admin, &names).await?;
+        let found = Vec::from_iter(at_risk.iter().filter_map(|it| it.describe(&census, waited)));
+        if found.iter().any(|(_, may_pass)| *may_pass) && waited < FLOW_WAIT {
+            sleep(POLL).await;
+            waited = began.elapsed();
+            continue;
+        }
+        let mut sentences = Vec::from_iter(found.into_iter().map(|(sentence, _)| sentence));
+        let reaches_absent = |it: &&AtRisk| {
+            matches!(it.threat, Threat::Deletion | Threat::Age | Threat::Size(_))
+                && !(it.is_replicated && admin.node.has_raft_log())
+        };
+        for AtRisk { buffer, .. } in at_risk.iter().filter(reaches_absent) {
+            let unknown = |node| format!("{node} does not answer, and may have records of the buffer {buffer}");
+            sentences.extend(census.silent.iter().map(unknown));
+        }
+        sentences.dedup();
+        return Ok(Losses(sentences));
+    }
+}
+
+/// Deletes those of these buffers that belong to removed actions, with all that they hold. Each node follows when it gets the change.
+pub async fn delete_retired(admin: &Admin, names: &[String]) -> Result<()> {
+    let tables = admin.rules.lock().await?;
+    let ended = Vec::from_iter(names.iter().filter_map(|name| tables.find_retired(name)));
+    if ended.is_empty() {
+        return Ok(());
+    }
+    let buffers = BTreeSet::from_iter(ended.iter().flat_map(|retired| tables.buffers_of(retired)));
+    let deleted = admin.integration.delivery.delete_replicated(move |name| buffers.contains(name)).await;
+    if let records @ 1.. = deleted.map_err(Refusal::no_quorum)? {
+        tracing::warn!(buffer = ended[0].id, records, "A buffer is deleted with its records");
+    }
+    records::write(&admin.node, ended.iter().map(|it| (Retired::KIND.key(&it.id), None)).collect()).await
+}
+
+/// Ends those of these removed actions whose buffers are empty on all members.
+pub(super) async fn end_if_empty(admin: &Admin, names: Vec<String>) -> Result<()> {
+    // An absent member may have records on its disk.
+    if names.is_empty() || !admin.node.cluster_status().await.stopped_nodes.is_empty() {
+        return Ok(());
+    }
+    let tables = admin.rules.lock().await?.clone();
+    let buffers = |name: &str| tables.find_retired(name).map(|it| tables.buffers_of(it)).unwrap_or_default();
+    let census =
+        Census::take(admin, &Vec::from_iter(BTreeSet::from_iter(names.iter().flat_map(|it| buffers(it))))).await?;
+    let has_ended = |name: &String| {
+        let is_retired_everywhere =
+            census.by_name.get(name).is_some_and(|all| all.iter().all(|(_, is_retired)| *is_retired));
+        census.silent.is_empty() && is_retired_everywhere && buffers(name).iter().all(|it| census.totals(it) == (0, 0))
+    };
+    delete_retired(admin, &Vec::from_iter(names.into_iter().filter(has_ended))).await
+}
+
+/// Ends each removed action once its buffer is empty. One node does that for the cluster. Runs until the future is dropped.
+pub async fn end_empty_buffers(admin: Arc<Admin>) {
+    let (has_changed, mut pause) = (admin.node.watch_records(&KINDS), PAUSES[0]);
+    while let Ok(tables) = admin.rules.lock().await.map(|tables| tables.clone()) {
+        let names = Vec::from_iter(tables.retired().map(|it| it.id.clone()));
+        if names.is_empty() {
+            pause = PAUSES[0];
+            has_changed.notified().await;
+            continue;
+        }
+        sleep(pause).await;
+        pause = PAUSES[1].min(2 * pause);
+        if admin.node.cluster_status().await.running_nodes.iter().min().is_some_and(|first| first == admin.node.name())
+        {
+            // Without a quorum the next round tries again.
+            drop(end_if_empty(&admin, names).await);
+        }
+    }
+}
