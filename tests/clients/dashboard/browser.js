@@ -147,6 +147,18 @@ export async function act(button, within, values) {
   await confirm(values);
 }
 
+/** The question of the node before a loss. */
+export const question = page.locator('dialog[aria-labelledby="question-title"]');
+
+/** Presses a button, submits its dialog, and consents to the loss that the node then names. */
+export async function actWithLoss(button, within, loss) {
+  await click(button, within);
+  await submit();
+  await question.getByText(loss).waitFor();
+  await question.locator("footer button").last().click();
+  await until(async () => (await dialog.count()) === 0);
+}
+
 /** The faults of accessibility that axe finds on the page. */
 export async function violations() {
   // The policy of the pages allows no foreign script, so it runs outside of it.

@@ -1,6 +1,6 @@
 // Finding, judging and changing clients.
 import assert from "node:assert/strict";
-import { a, act, b, card, click, connect, fill, get, heading, inChinese, mayConnect, MOUNT, ODD, open, page, row, send, shows, showsChinese, step, until } from "./browser.js";
+import { a, act, actWithLoss, b, card, click, connect, fill, get, heading, inChinese, mayConnect, MOUNT, ODD, open, page, question, row, send, shows, showsChinese, step, submit, until } from "./browser.js";
 
 await step("clients with odd names are shown as text, opened and disconnected", async () => {
   const bystander = await connect(a, "bystander");
@@ -51,6 +51,27 @@ await step("absent sessions are found, and ended after a count", async () => {
   assert.ok(online.connected);
   await send("DELETE", "clients/stays?yes=true");
   await send("DELETE", "clients/left-online");
+});
+
+await step("a ban that would delete messages is asked for again, with their number", async () => {
+  const client = await connect(b, "hoarder", { clean: false, properties: { sessionExpiryInterval: 600 } });
+  await client.subscribeAsync("hoard", { qos: 1 });
+  await client.endAsync();
+  const publisher = await connect(a, "publisher");
+  for (const payload of ["1", "2", "3"]) await publisher.publishAsync("hoard", payload, { qos: 1 });
+  await open("clients/hoarder");
+  await inChinese(async () => {
+    await click("封禁");
+    await submit();
+    await question.getByText("删除 3 条等待中的消息").waitFor();
+    await click("取消", question);
+    await shows("未做任何更改。");
+    await click("取消");
+  });
+  assert.deepEqual([await get("banned"), (await get("clients/hoarder")).length], [[], 1]);
+  await actWithLoss("Ban", page, "3 waiting messages are deleted");
+  await until(async () => (await get("clients/hoarder")).length === 0);
+  await send("DELETE", "banned/clientid/hoarder");
 });
 
 await step("a client is subscribed, unsubscribed and banned on its page", async () => {

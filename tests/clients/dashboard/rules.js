@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
-import { a, act, asViewer, b, card, click, confirm, connect, dialog, fill, get, group, heading, inChinese, loaded, MOUNT, ODD } from "./browser.js";
+import { a, act, actWithLoss, asViewer, b, card, click, confirm, connect, dialog, fill, get, group, heading, inChinese, loaded, MOUNT, ODD } from "./browser.js";
 import { looksRight, open, page, picture, row, send, shows, showsChinese, step, submit, until } from "./browser.js";
 
 const SQL = `SELECT\n  clientid, float(payload.celsius) AS celsius\nFROM\n  "${MOUNT}ovens/+"\nWHERE\n  payload.celsius > 250`;
@@ -118,7 +118,7 @@ await step("a rule is written, tested, watched, repaired and deleted", async () 
   await until(() => web.taken.includes("/hot north 302"));
   await reject(web, oven, 303);
   assert.equal(await page.locator("main img").count(), 0);
-  await act("Delete all");
+  await actWithLoss("Delete all", page, "dead letter");
   assert.deepEqual(await get("rules/hot-ovens/dead_letters"), []);
   await addFallback(web, oven);
 

@@ -1,6 +1,6 @@
 // Streams and declared queues. The browser uses the first node, and the clients the second.
 import assert from "node:assert/strict";
-import { act, asViewer, b, card, cells, click, confirm, connect, get, inChinese, looksRight, ODD, open, page, row, shows, showsChinese, step, submit, until } from "./browser.js";
+import { act, actWithLoss, asViewer, b, card, cells, click, confirm, connect, get, inChinese, looksRight, ODD, open, page, row, shows, showsChinese, step, submit, until } from "./browser.js";
 
 const KEPT = { clean: false, properties: { sessionExpiryInterval: 600 } };
 
@@ -57,6 +57,6 @@ await step("a dead letter is shown and resent", async () => {
 await step("the pages are in Chinese, and a stream is deleted", async () => {
   await inChinese(() => showsChinese("streams/queues", "声明的队列"));
   await open("streams");
-  await act("Delete", row("meters"));
+  await actWithLoss("Delete", row("meters"), "of the stream meters");
   await shows("There is no stream.");
 });

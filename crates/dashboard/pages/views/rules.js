@@ -95,7 +95,7 @@ function RuleList({ isFlow, catalog }) {
       { label: t("Switch off"), text: offWarning, run: (rule) => setEnabled(rule.id, false) },
       {
         label: t("Delete"),
-        text: t("Their backlogs and dead letters are deleted too."),
+        text: t("Waiting records are still sent. They and the dead letters stay under Buffers."),
         run: (rule) => deleteRule(rule.id),
       },
     ],

@@ -25,5 +25,6 @@ export const lists = {
     "它们的会话、订阅和待发消息都会丢失。客户端可以重新连接。",
   "Connected at": "连接时间",
   "Disconnected at": "断开时间",
-  "Their backlogs and dead letters are deleted too.": "其积压数据和死信也会被删除。",
+  "Waiting records are still sent. They and the dead letters stay under Buffers.":
+    "等待中的记录仍会发送。这些记录和死信保留在“缓冲区”中。",
 };

@@ -108,7 +108,6 @@ export const rules = {
   "Switch the rule {id} off?": "关闭规则 {id}？",
   "The counters are reset.": "计数已重置。",
   "Delete the rule {id}?": "删除规则 {id}？",
-  "Its backlog and its dead letters are deleted too.": "其积压和死信也将被删除。",
   "All rules": "所有规则",
   "Reset the counters": "重置计数",
   "Resend all dead letters?": "重发所有死信？",

@@ -59,7 +59,7 @@ export function RulePage({ id, catalog }) {
   const remove = () =>
     ask({
       title: t("Delete the rule {id}?", { id }),
-      text: t("Its backlog and its dead letters are deleted too."),
+      text: t("Waiting records are still sent. They and the dead letters stay under Buffers."),
       yes: t("Delete"),
       isDanger: true,
       action: () => deleteRule(id).then(() => location.assign(href(["rules"]))),
