@@ -19,6 +19,7 @@ use mqtt::topic::ParsedFilter;
 
 use crate::declared::Declared;
 use crate::instance::ProposalOrigin;
+use crate::kind::Kind;
 use crate::request::{ConnectionFacts, Extension, Request, SessionUpdate, Subscription};
 use crate::session::{Session, SessionPresence};
 use crate::sessions::Sessions;
@@ -306,7 +307,7 @@ impl Replica {
             let disconnected_at =
                 if let SessionPresence::Detached { unix, .. } = session.presence { Some(unix) } else { None };
             let listed = |facts| ListedSession { session, facts, disconnected_at, of_groups: (0, 0) };
-            !session.is_buffer()
+            session.kind() == Kind::Client
                 && codec::take(&mut &*session.facts).is_some_and(|it| matches(&listed(it).list_fields()))
         };
         let (mut count, mut members) = (0, BTreeSet::new());

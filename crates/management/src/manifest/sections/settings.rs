@@ -1,14 +1,13 @@
 //! The values of the cluster in a manifest.
 
 use config::ClusterValues;
-use config::cluster_values::{self, normalize_boolean_word, object_prefix};
+use config::cluster_values::{self, normalize_boolean_word};
 use config::secrets::{HIDDEN, redacted_value};
 use node::Node;
 
 use crate::manifest::owners::{EntryKey, Section};
 use crate::manifest::plan::Plan;
 use crate::plugins::handle::ApplyMode;
-use crate::rule_engine::backlog::{AtRisk, Threat};
 use crate::settings::changes::{edit_settings, losses};
 use crate::settings::edits::EditRequest;
 use crate::settings::history::History;
@@ -54,9 +53,6 @@ pub async fn plan(
     if plan.problems.len() > problems || (edits.set.is_empty() && edits.unset.is_empty()) {
         return None;
     }
-    let is_limit = |key: &&String| ["ttl", "size", "bytes", "address", "url"].iter().any(|end| key.ends_with(end));
-    let shrinks = edits.set.keys().filter(|key| !key.ends_with("address") && !key.ends_with("url"));
-    plan.endangered_buffers.extend(shrinks.chain(&edits.unset).filter(is_limit).filter_map(|key| buffer_of(key)));
     match edit_settings(admin, edits.clone(), requester.clone(), ApplyMode::DryRun).await {
         Ok(report) => {
             match losses(admin, &report).await {
@@ -79,14 +75,6 @@ pub async fn plan(
         }
     }
     Some(edits)
-}
-
-/// Returns the buffer of the bridge or the web hook that a key belongs to.
-fn buffer_of(key: &str) -> Option<AtRisk> {
-    let of_bridge = object_prefix(key).and_then(|object| object.strip_prefix("bridge.mqtt."));
-    let name =
-        of_bridge.map(|name| format!("bridge:{name}")).or(key.starts_with("web.hook.").then(|| "web_hook".into()));
-    Some(AtRisk { buffer: name?, threat: Threat::Age, is_replicated: false })
 }
 
 pub fn dump(node: &Node) -> ClusterValues {
