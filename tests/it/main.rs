@@ -55,6 +55,7 @@ mod import;
 mod import_mosquitto;
 mod imported_access;
 mod invitations;
+mod large_exports;
 mod large_messages;
 mod limits;
 mod listeners;

@@ -70,7 +70,7 @@ export async function request(method, path, { query = {}, body, signal, hasCode 
       method: isLong ? "POST" : method,
       signal,
       headers: { "x-requested-with": "dashboard", ...(isLong && { "x-http-method-override": "GET" }) },
-      body: JSON.stringify(isLong ? query : body),
+      body: body instanceof Blob ? body : JSON.stringify(isLong ? query : body),
     });
   } catch (error) {
     if (signal?.aborted) throw error;
@@ -145,7 +145,6 @@ function sentence(word) {
     bad_filename: t("The name of the file has to end in .json."),
     bad_json: t("The file is damaged: it is not JSON."),
     busy: t("Another backup or import is running. Try again later."),
-    too_large: t("The file is too large for the browser. It is in data/backup on the host of the node."),
     too_many_watches: t("Too many pages watch live traffic. Stop one of them, and try again."),
     import_failed: t("The import stopped. The log of the node says why. A part may be imported."),
     unsupported_version: t("The file is of a version that this node does not read."),

@@ -1,26 +1,18 @@
-//! The JSON file of `emqx_ctl data export`, of 4.0 to 4.4 and of this product. [`crate::ExportWriter`] writes it.
+//! The fields that EMQ X 4.0 to 4.4 has in the JSON file of `emqx_ctl data export`. [`crate::write`] makes their rows.
 
-use std::collections::BTreeSet;
 use std::fmt;
-use std::io::BufRead;
 
-use auth::{
-    Account, AccountKind, AclEntry, AclList, Action, Ban, BanTarget, Kind, Lists, Restriction, Role, is_valid_name,
-};
-use config::foreign_file::{self, ExpectedFormat};
-use mqtt::codec::property::on;
-use mqtt::{Epoch, Message, MessageRef, Properties, QoS, topic};
-use serde_json::{Value, json};
+use auth::{Account, AccountKind, AclEntry, Action, Ban, Kind, Restriction, Role, is_valid_name};
+use serde_json::Value;
 
-use crate::tenants::{self, DELETED_TENANTS, TENANT_RECORDS};
-use crate::{ImportedData, OldAccount, Record, User, lenient};
+use crate::{ImportedData, OldAccount, User, lenient};
 
-/// The top-level JSON key for FlockMQ's own data, which EMQ X ignores.
-pub(crate) const OWN: &str = "flockmq";
+/// The lists that grow with the number of devices. A part of one can be read alone, with `version` and `auth.mnesia.as`.
+pub const LONG_LISTS: [&str; 5] = ["blacklist", "auth_mnesia", "auth_username", "auth_clientid", "acl_mnesia"];
 
-/// Lists that are imported.
-const LISTS: [&str; 9] =
-    ["auth_mnesia", "auth_username", "auth_clientid", "acl_mnesia", "blacklist", "apps", "users", "rules", "resources"];
+/// The other fields that are read.
+pub const SHORT_FIELDS: [&str; 9] =
+    ["version", "auth.mnesia.as", "apps", "users", "rules", "resources", "schemas", "modules", "configs"];
 
 /// Export lists that FlockMQ cannot import: the list's key, the kind of item, and the field with an item's name.
 const OTHERS: &[(&str, &str, &str)] =
@@ -46,87 +38,30 @@ impl fmt::Display for ExportError {
     }
 }
 
+impl From<ExportError> for String {
+    fn from(error: ExportError) -> String {
+        error.to_string()
+    }
+}
+
 /// An error in one export entry, with the name of the field that cannot be read.
-enum FieldError {
+pub enum FieldError {
     /// FlockMQ cannot represent the entry. The import skips it and reports that.
     Skip(&'static str),
     /// A time, role or status is unreadable. A default would change who has access, so the import fails.
     Fail(&'static str),
 }
 
-type EntryResult<T> = Result<T, FieldError>;
+pub type EntryResult<T> = Result<T, FieldError>;
 
 impl ImportedData {
-    /// Reads the text of an export.
-    ///
-    /// # Errors
-    /// The text is not an export, or comes from an unsupported version.
-    pub fn from_export(text: &str) -> Result<ImportedData, ExportError> {
-        ImportedData::from_json(&ImportedData::json_of_export(text)?)
-    }
-
-    /// Returns the JSON of an export. The text may also be the saved answer of `GET /data/file/NAME`, which has the export in a field.
-    ///
-    /// # Errors
-    /// The text is not JSON, or is a file of another product.
-    pub fn json_of_export(text: &str) -> Result<Value, ExportError> {
-        let parse = |text: &str| {
-            let foreign = || foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Export);
-            match serde_json::from_str::<Value>(text.trim_start_matches('\u{feff}')) {
-                Ok(json) if json["version"].is_null() && json["file"].is_null() => foreign().map_or(Ok(json), Err),
-                Ok(json) => Ok(json),
-                Err(why) => Err(foreign().unwrap_or_else(|| format!("it is not JSON: {why}"))),
-            }
-        };
-        let json = parse(text).map_err(ExportError::Invalid)?;
-        // Some releases of EMQ X wrap the API response in a `data` object.
-        match json["file"].as_str().or(json["data"]["file"].as_str()).filter(|_| json["version"].is_null()) {
-            Some(inner) => parse(inner).map_err(ExportError::Invalid),
-            None => Ok(json),
-        }
-    }
-
-    /// Reads an export of [`crate::ExportWriter`] that is too large to be parsed at once. Each retained message has a line of its own,
-    /// and is converted as it is read. The rest may have `rest_bytes_max`.
-    ///
-    /// # Errors
-    /// The text is no such export, or its rest is too large.
-    pub fn from_large_export(text: impl BufRead, rest_bytes_max: u64) -> Result<ImportedData, ExportError> {
-        let invalid = |why: &dyn fmt::Display| ExportError::Invalid(why.to_string());
-        let (mut rest, mut retained, mut is_in_list) = (String::new(), Vec::new(), false);
-        let (head, mut text) = (format!("\"{OWN}\":{{\"retained\":[\n"), text.take(0));
-        loop {
-            let start = rest.len();
-            text.set_limit((rest_bytes_max + 1).saturating_sub(start as u64));
-            if text.read_line(&mut rest).map_err(|why| invalid(&why))? == 0 {
-                break;
-            }
-            let row = rest[start..].strip_suffix(",\n").filter(|_| is_in_list);
-            let row = row.and_then(|row| serde_json::from_str::<Value>(row).ok());
-            // The last row and invalid ones stay in the text.
-            is_in_list = row.is_some() || rest[start..] == head;
-            if let Some(message) = row.and_then(|row| parse_retained_message(&row).ok()) {
-                retained.push(message);
-                rest.truncate(start);
-            }
-        }
-        if rest.len() as u64 > rest_bytes_max {
-            return Err(invalid(&format!("it has more than {} MB beside retained messages", rest_bytes_max >> 20)));
-        }
-        let mut data = ImportedData::from_export(&rest)?;
-        data.retained.splice(..0, retained);
-        Ok(data)
-    }
-
-    /// Reads the JSON of an export.
+    /// Reads the JSON of an export, or of a part of it.
     ///
     /// # Errors
     /// The JSON is not an export, or comes from an unsupported version.
     pub fn from_json(export: &Value) -> Result<ImportedData, ExportError> {
         let minor = check_version(export.get("version"))?;
-        let own = &export[OWN];
-        check_lists(export, &LISTS)?;
-        check_lists(own, &["restricted_rights", "retained", "users", "acl_lists", "ban_rules", TENANT_RECORDS])?;
+        check_lists(export, &["apps", "users", "rules", "resources"])?;
         let rows = |name: &str| export.get(name).and_then(Value::as_array).into_iter().flatten();
         // Until 4.2, one setting said whether all logins are user names or client ids. Operators must add it to the export
         // file.
@@ -138,11 +73,7 @@ impl ImportedData {
                 "it does not say whether its logins are user names or client ids: {remedy}"
             )));
         }
-        let settings = serde_json::from_value::<Option<_>>(own["settings"].clone())
-            .map_err(|_| ExportError::Field("settings must be an object whose values are texts".to_owned()))?;
-        let mut data = ImportedData { settings: settings.unwrap_or_default(), ..ImportedData::default() };
-        // Every export has a date. A list that an operator has written says nothing about a fleet.
-        data.is_of_old_installation = export["date"].is_string() && own["new_installation"] != true;
+        let mut data = ImportedData::default();
         data.rule_rows.rules.extend(rows("rules").cloned());
         data.rule_rows
             .resources
@@ -157,7 +88,7 @@ impl ImportedData {
                 Err(fault) => data.record_entry_error(fault, &format!("user {}", name_of(row, login_field(row))))?,
             }
         }
-        for row in rows("acl_mnesia").chain(own["restricted_rights"].as_array().into_iter().flatten()) {
+        for row in rows("acl_mnesia") {
             match parse_acl_entry(row, kind_of_all) {
                 Ok((holder, entry)) => data.add_acl_entry(&holder, entry),
                 Err(fault) => data.record_entry_error(fault, &format!("right {}", name_of(row, "topic")))?,
@@ -179,19 +110,12 @@ impl ImportedData {
             ("users", AccountKind::User, "username", parse_dashboard_user),
         ] {
             for row in rows(list) {
-                match read(row).and_then(|account| apply_exported_role(account, &own["roles"][list])) {
+                match read(row) {
                     Ok((name, old)) => drop(data.accounts.insert((kind, name), old)),
                     Err(fault) => data.record_entry_error(fault, &format!("account {}", name_of(row, key)))?,
                 }
             }
         }
-        for row in own["retained"].as_array().into_iter().flatten() {
-            match parse_retained_message(row) {
-                Ok(message) => data.retained.push(message),
-                Err(fault) => data.record_entry_error(fault, &format!("retained message {}", name_of(row, "topic")))?,
-            }
-        }
-        data.read_own_fields(own)?;
         for (list, kind, field) in OTHERS {
             let names: Vec<String> =
                 rows(list).filter(|row| !is_enabled_mqtt_subscriber(row)).map(|row| name_of(row, field)).collect();
@@ -202,45 +126,11 @@ impl ImportedData {
         Ok(data)
     }
 
-    /// Reads the data that 4.4 does not have. Only a node writes these fields, so any fault cancels the import.
-    fn read_own_fields(&mut self, own: &Value) -> Result<(), ExportError> {
-        let unreadable = |what: String| ExportError::Field(format!("{what} cannot be read"));
-        self.acl_file = serde_json::from_value(own["acl_file"].clone()).map_err(|_| unreadable("acl_file".into()))?;
-        let files = serde_json::from_value::<Option<_>>(own["setting_files"].clone());
-        self.setting_files = files.map_err(|_| unreadable("setting_files".into()))?.unwrap_or_default();
-        let sets = serde_json::from_value::<Option<_>>(own["applied_sets1"].clone());
-        self.applied_sets = sets.map_err(|_| unreadable("applied_sets1".into()))?.unwrap_or_default();
-        let declared = serde_json::from_value::<Option<_>>(own["declared1"].clone());
-        self.declared = declared.map_err(|_| unreadable("declared1".into()))?.unwrap_or_default();
-        let schemas = serde_json::from_value::<Option<_>>(own["schemas1"].clone());
-        self.schemas = schemas.map_err(|_| unreadable("schemas1".into()))?.unwrap_or_default();
-        let latches = serde_json::from_value::<Option<_>>(own["latches1"].clone());
-        self.latches = latches.map_err(|_| unreadable("latches1".into()))?.unwrap_or_default();
-        let deleted = serde_json::from_value::<Option<_>>(own[DELETED_TENANTS].clone());
-        self.deleted_tenants = deleted.map_err(|_| unreadable(DELETED_TENANTS.into()))?.unwrap_or_default();
-        for (list, parse) in [
-            ("users", parse_own_user as fn(&Value) -> Option<Vec<Record>>),
-            ("acl_lists", parse_acl_list),
-            ("ban_rules", parse_ban_rule),
-            (TENANT_RECORDS, tenants::parse_record),
-        ] {
-            for (number, row) in (1..).zip(own[list].as_array().into_iter().flatten()) {
-                let is_valid =
-                    |records: &Vec<Record>| records.iter().all(|it| Lists::is_valid_record(&it.key, &it.value));
-                let records = parse(row).filter(is_valid);
-                self.more_records
-                    .extend(records.ok_or_else(|| unreadable(format!("the entry {number} of {OWN}.{list}")))?);
-            }
-        }
-        self.sort_tenants_first()
-            .map_err(|name| ExportError::Field(format!("it has entries of the tenant {name}, but not that tenant")))?;
-        // A superuser is also among the ordinary users, for older readers.
-        let replaced: BTreeSet<&[u8]> = self.more_records.iter().map(|record| record.key.as_slice()).collect();
-        self.users.retain(|(kind, name), _| !replaced.contains(auth::User::key(*kind, name).as_slice()));
-        Ok(())
-    }
-
-    fn record_entry_error(&mut self, fault: FieldError, entry: &str) -> Result<(), ExportError> {
+    /// Lists an entry as skipped.
+    ///
+    /// # Errors
+    /// The fault cancels the import.
+    pub fn record_entry_error(&mut self, fault: FieldError, entry: &str) -> Result<(), ExportError> {
         match fault {
             FieldError::Skip(field) => self.invalid.push(format!("{entry} (field {field})")),
             FieldError::Fail(field) => {
@@ -283,7 +173,8 @@ fn string_field<'a>(row: &'a Value, name: &str) -> Option<&'a str> {
     row.get(name).and_then(Value::as_str)
 }
 
-fn name_of(row: &Value, name: &str) -> String {
+/// Returns a field that names a row in a message.
+pub fn name_of(row: &Value, name: &str) -> String {
     lenient_text(&row[name]).unwrap_or_else(|| "without a name".to_owned())
 }
 
@@ -303,11 +194,15 @@ fn name_field(row: &Value, key: &'static str) -> EntryResult<String> {
     string_field(row, key).filter(|name| is_valid_name(name)).map(str::to_owned).ok_or(FieldError::Skip(key))
 }
 
-fn base64_field(row: &Value, key: &'static str) -> EntryResult<Vec<u8>> {
+/// # Errors
+/// The field is no text in base64.
+pub fn base64_field(row: &Value, key: &'static str) -> EntryResult<Vec<u8>> {
     string_field(row, key).and_then(lenient::base64).ok_or(FieldError::Skip(key))
 }
 
-fn time_field(row: &Value, key: &'static str) -> EntryResult<Option<u64>> {
+/// # Errors
+/// The field is neither a time nor missing.
+pub fn time_field(row: &Value, key: &'static str) -> EntryResult<Option<u64>> {
     lenient::optional_time(&row[key]).ok_or(FieldError::Fail(key))
 }
 
@@ -328,27 +223,6 @@ fn parse_user(row: &Value, kind_of_all: Option<Kind>) -> EntryResult<((Kind, Str
     let holder = parse_kind_and_name(row, key, Kind::parse(key).or(kind_of_all))?;
     let user = User::new(base64_field(row, "password")?, time_field(row, "created_at")?.unwrap_or_default());
     Ok((holder, user.ok_or(FieldError::Skip("password"))?))
-}
-
-fn parse_own_user(row: &Value) -> Option<Vec<Record>> {
-    let (kind, name) = parse_kind_and_name(row, "login", None).ok()?;
-    let user: auth::User = serde_json::from_value(row["user"].clone()).ok()?;
-    let key = auth::User::key_in(string_field(row, "group")?, kind, &name);
-    Some(vec![Record { written_at: user.created_at, ..Record::new("users", key, json!(user)) }])
-}
-
-fn parse_acl_list(row: &Value) -> Option<Vec<Record>> {
-    let is_for_all = row["type"] == "all";
-    let (kind, name) =
-        if is_for_all { (Kind::All, String::new()) } else { parse_kind_and_name(row, "login", None).ok()? };
-    let list: AclList = serde_json::from_value(row["list"].clone()).ok()?;
-    Some(vec![Record::of_acl_list(kind, &name, &list)])
-}
-
-fn parse_ban_rule(row: &Value) -> Option<Vec<Record>> {
-    let (kind, who) = (Kind::parse(string_field(row, "type")?)?, string_field(row, "who")?);
-    let ban: Ban = BanTarget::parse(kind, who).ok().and_then(|_| serde_json::from_value(row["ban"].clone()).ok())?;
-    Some(vec![Record::new("bans", Ban::key(kind, who), json!(ban))])
 }
 
 fn parse_acl_entry(row: &Value, kind_of_all: Option<Kind>) -> EntryResult<((Kind, String), AclEntry)> {
@@ -429,37 +303,4 @@ fn parse_dashboard_user(row: &Value) -> EntryResult<(String, OldAccount)> {
         old.account.role = role.as_str().and_then(Role::parse).ok_or(FieldError::Fail("tags"))?;
     }
     Ok((name, old))
-}
-
-fn apply_exported_role((name, mut old): (String, OldAccount), roles: &Value) -> EntryResult<(String, OldAccount)> {
-    if let Some(role) = roles.get(&name) {
-        old.account.role = role.as_str().and_then(Role::parse).ok_or(FieldError::Fail("roles"))?;
-    }
-    Ok((name, old))
-}
-
-fn parse_retained_message(row: &Value) -> EntryResult<Message> {
-    let optional = |key| if row.get(key).is_some() { base64_field(row, key) } else { Ok(Vec::new()) };
-    let (payload, properties, publisher) =
-        (base64_field(row, "payload")?, optional("properties")?, optional("publisher")?);
-    if payload.is_empty() {
-        return Err(FieldError::Skip("payload"));
-    }
-    if publisher.len() > usize::from(u16::MAX) {
-        return Err(FieldError::Skip("publisher"));
-    }
-    let message = MessageRef {
-        topic: string_field(row, "topic")
-            .or(string_field(row, "tenant_topic"))
-            .filter(|name| topic::valid_name(name, None))
-            .ok_or(FieldError::Skip("topic"))?,
-        payload: &payload,
-        properties: Properties::check(&properties, on::PUBLISH).map_err(|_| FieldError::Skip("properties"))?,
-        qos: lenient::qos(&row["qos"]).and_then(QoS::from_bits).ok_or(FieldError::Skip("qos"))?,
-        retain: true,
-        created: Epoch(time_field(row, "created_at")?.ok_or(FieldError::Skip("created_at"))?),
-        expiry: time_field(row, "expiry")?.map(u32::try_from).transpose().map_err(|_| FieldError::Fail("expiry"))?,
-        publisher: &publisher,
-    };
-    Ok(message.to_message())
 }

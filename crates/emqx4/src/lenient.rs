@@ -36,5 +36,6 @@ pub fn qos(value: &Value) -> Option<u8> {
 pub fn base64(text: &str) -> Option<Vec<u8>> {
     const CONFIG: GeneralPurposeConfig = GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true);
     const ENGINE: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::STANDARD, CONFIG);
-    ENGINE.decode(text.split_ascii_whitespace().collect::<String>()).ok()
+    let without_space = |_| ENGINE.decode(text.split_ascii_whitespace().collect::<String>());
+    ENGINE.decode(text).or_else(without_space).ok()
 }

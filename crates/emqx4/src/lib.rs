@@ -1,20 +1,19 @@
 //! Reads the data of EMQ X 4.4 into FlockMQ's types ([`Data`]), from a node's database or from the JSON file of `emqx_ctl
-//! data export`. This crate also writes such exports.
+//! data export`. This crate also makes the rows of such exports.
 #![forbid(unsafe_code)]
 
 pub mod dets;
 pub mod disk_log;
-mod export;
+pub mod export;
 mod external_term;
 pub mod lenient;
 mod mnesia;
 mod rule_rows;
 mod tables;
-mod tenants;
 pub mod terms;
 #[cfg(test)]
 mod tests;
-mod write;
+pub mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,8 +26,6 @@ use serde_json::{Value, json};
 pub use export::ExportError;
 pub use mnesia::{Database, TableKind};
 pub use rule_rows::RuleRows;
-pub use tenants::ExportedTenants;
-pub use write::ExportWriter;
 
 /// The data that was read from an EMQ X node's database or from an export file.
 #[derive(Debug, Default)]
@@ -43,30 +40,14 @@ pub struct ImportedData {
     /// Retained messages sorted by topic, without the `$SYS` messages of the old node.
     pub retained: Vec<Message>,
     pub delayed: Vec<DelayedMessage>,
-    /// The settings that are set for the whole cluster.
-    pub settings: config::ClusterValues,
-    /// True for the data of EMQ X, and for an export without the field `new_installation`. Its LwM2M devices may have any names.
+    /// True for the data of EMQ X. Its LwM2M devices may have any names.
     pub is_of_old_installation: bool,
     pub rule_rows: RuleRows,
     /// The records of the resources and rules that FlockMQ can run. The importer builds them from `rule_rows`.
     pub rule_records: Vec<Record>,
-    /// Records that the format of 4.4 cannot hold: superusers, users of other groups, ACL lists, bans by pattern and tenants.
+    /// Records that the format of 4.4 cannot hold, such as superusers, users of other groups, ACL lists and bans by pattern.
     pub more_records: Vec<Record>,
-    /// The names of deleted tenants, each with the times at which tenants of that name were created.
-    pub deleted_tenants: Vec<(String, Vec<u64>)>,
-    /// The text of the edited ACL file.
-    pub acl_file: Option<String>,
-    /// The texts of files that the cluster shares, by the key of the setting that names each.
-    pub setting_files: BTreeMap<String, String>,
-    /// The records that say which set of `flockmq apply` owns which entries, by their ids.
-    pub applied_sets: BTreeMap<String, serde_json::Value>,
-    /// The names of the closed [latches](auth::Latch).
-    pub latches: Vec<String>,
-    /// The definitions of streams and queues, by their kind, a space and their qualified name.
-    pub declared: BTreeMap<String, serde_json::Value>,
-    /// The schemas of payloads, by their qualified names.
-    pub schemas: BTreeMap<String, serde_json::Value>,
-    /// The names of items that FlockMQ cannot import, grouped by kind, such as `schemas`.
+    /// The names of items that FlockMQ cannot import, grouped by kind, such as `modules`.
     pub others: BTreeMap<String, BTreeSet<String>>,
     /// Descriptions of skipped entries, which are malformed or have names that are not valid in FlockMQ.
     pub invalid: Vec<String>,
@@ -156,6 +137,10 @@ impl OldAccount {
         Some(OldAccount { plain_secret: None, account })
     }
 
+    pub fn set_role(&mut self, role: Role) {
+        self.account.role = role;
+    }
+
     /// Returns the account with a hashed secret. Hashing a plain-text secret takes some milliseconds.
     fn into_account(self) -> Option<Account> {
         let Some(secret) = self.plain_secret else { return Some(self.account) };
@@ -173,12 +158,6 @@ pub struct DelayedMessage {
 }
 
 impl ImportedData {
-    /// Returns the number of records.
-    pub fn count(&self) -> usize {
-        let lists = self.bans.len() + self.accounts.len() + self.users.len() + self.acl.len();
-        self.rule_records.len() + lists + self.more_records.len()
-    }
-
     /// Returns the records in the order in which 4.4 imports them. Hashing an account's plain-text secret takes some
     /// milliseconds. `algorithm` is the hash algorithm of the users' passwords.
     pub fn records(&self, algorithm: LegacyHash) -> impl Iterator<Item = Record> {
@@ -221,6 +200,13 @@ impl ImportedData {
         more.others.into_iter().for_each(|(kind, names)| self.others.entry(kind).or_default().extend(names));
         self.rule_rows.add_missing_from(more.rule_rows);
         self.invalid.extend(more.invalid);
+    }
+
+    /// Removes the users, ACL entries and bans that `other` has too.
+    pub fn remove_entries_of(&mut self, other: &ImportedData) {
+        self.users.retain(|key, _| !other.users.contains_key(key));
+        self.acl.retain(|key, _| !other.acl.contains_key(key));
+        self.bans.retain(|key, _| !other.bans.contains_key(key));
     }
 
     /// Adds an ACL entry, separately for publish and subscribe. Of two entries with the same key, the newer one wins.

@@ -3,15 +3,11 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use auth::{Action, Kind, Lists};
+use auth::{Action, Kind};
 use config::erlang_term::{Term, parse};
-use mqtt::codec::property::on;
-use mqtt::{Epoch, MessageRef, Properties, Property, QoS};
-use serde_json::json;
+use mqtt::{Epoch, Property, QoS};
 
 use super::*;
 
@@ -291,6 +287,10 @@ fn users_and_acl_rules_of_emqx_5_are_told_from_those_of_4_4() {
     assert_eq!(found("5"), [("emqx_authn_mnesia", "users for authentication"), ("emqx_acl", "ACL rules")]);
 }
 
+fn read_export(text: &str) -> Result<ImportedData, ExportError> {
+    ImportedData::from_json(&serde_json::from_str(text).unwrap())
+}
+
 #[test]
 fn exports_of_all_releases_are_read() {
     let new = r#"{"version": "4.4", "rules": [{"id": "rule:1"}], "apps": [{"id": "admin", "secret": "x"}],
@@ -299,7 +299,7 @@ fn exports_of_all_releases_are_read() {
         "auth_mnesia": [{"login": "joe", "type": "clientid", "password": "c2FsdDE=", "created_at": 5}],
         "acl_mnesia": [{"type": "all", "topic": "t", "action": "pubsub", "access": "deny", "created_at": 6},
                        {"type": "username", "type_value": "joe", "topic": "t", "action": "pub", "access": "allow", "created_at": 7}]}"#;
-    let data = ImportedData::from_export(new).unwrap();
+    let data = read_export(new).unwrap();
     assert_eq!(names(&data.users), [(Kind::ClientId, "joe")]);
     assert_eq!(names(&data.bans), [(Kind::PeerHost, "10.0.0.1")]);
     assert_eq!(data.acl.len(), 3);
@@ -312,158 +312,16 @@ fn exports_of_all_releases_are_read() {
     let old = r#"{"version": "4.2", "auth.mnesia.as": "username", "auth_clientid": [{"clientid": "c", "password": "c2FsdDE="}],
         "auth_mnesia": [{"login": "joe", "password": "c2FsdDE=", "is_superuser": false}],
         "acl_mnesia": [{"login": "joe", "topic": "t", "action": "sub", "allow": true}]}"#;
-    let data = ImportedData::from_export(old).unwrap();
+    let data = read_export(old).unwrap();
     assert_eq!(names(&data.users), [(Kind::ClientId, "c"), (Kind::Username, "joe")]);
     assert!(data.acl[&(Kind::Username, "joe".to_owned(), "t".to_owned(), Action::Sub, Default::default())].allow);
-    let without_kind = ImportedData::from_export(&old.replace("auth.mnesia.as", "x")).unwrap_err().to_string();
+    let without_kind = read_export(&old.replace("auth.mnesia.as", "x")).unwrap_err().to_string();
     assert!(without_kind.ends_with(r#"add "auth.mnesia.as": "username" to the file, or "clientid""#));
-    assert!(ImportedData::from_export("{}").unwrap_err().to_string().contains("no version"));
-    assert!(ImportedData::from_export("[").unwrap_err().to_string().contains("not JSON"));
+    assert!(read_export("{}").unwrap_err().to_string().contains("no version"));
     for (version, is_read) in [("4.0", true), ("4.5", true), ("4.0.13", true), ("4.6", false), ("5.0.1", false)] {
-        let read = ImportedData::from_export(&format!(r#"{{"version": "{version}"}}"#)).map(drop);
+        let read = read_export(&format!(r#"{{"version": "{version}"}}"#)).map(drop);
         assert_eq!(read, if is_read { Ok(()) } else { Err(ExportError::Version(version.to_owned())) });
     }
-}
-
-#[test]
-fn an_export_comes_back_as_it_was() {
-    let mut lists = Lists::default();
-    let joe = auth::User::new(passwords::hash(b"public").unwrap(), 5);
-    let acl_entry = |topic: &str, created_at| AclEntry {
-        by_platform: false,
-        topic: topic.to_owned(),
-        action: Action::Pub,
-        allow: true,
-        only: auth::Restriction::default(),
-        created_at,
-    };
-    let ban = Ban { by: "by".to_owned(), reason: "\u{1}\"".to_owned(), at: 1, until: None, ..Ban::default() };
-    let viewer = Account {
-        hash: joe.hash.clone(),
-        role: Role::Viewer,
-        name: "Boards".to_owned(),
-        description: "d".to_owned(),
-        enabled: true,
-        expires_at: Some(9),
-        created_at: Some(4),
-        tenant: None,
-    };
-    let night =
-        Account { name: String::new(), expires_at: None, created_at: None, role: Role::Operator, ..viewer.clone() };
-    let records = [
-        (auth::User::key(Kind::Username, "joe"), json!(joe)),
-        (acl_entry("new", 8).key(Kind::All, ""), json!(acl_entry("new", 8))),
-        (acl_entry("old", 7).key(Kind::ClientId, "c"), json!(acl_entry("old", 7))),
-        (Ban::key(Kind::PeerHost, "10.0.0.1"), json!(ban)),
-        (Account::key(AccountKind::Application, "grafana"), json!(viewer)),
-        (Account::key(AccountKind::User, "night"), json!(night)),
-    ];
-    for (key, value) in records {
-        lists.apply(&key, Some(value.to_string().as_bytes()));
-    }
-    let mut properties = Vec::new();
-    Property::User(("k", "v")).write(&mut properties);
-    let message = MessageRef {
-        topic: "plant/1",
-        payload: &[0, 255],
-        properties: Properties::check(&properties, on::PUBLISH).unwrap(),
-        qos: QoS::AtLeastOnce,
-        retain: true,
-        created: Epoch(3),
-        expiry: Some(60),
-        publisher: b"pump",
-    };
-    let message = message.to_message();
-    let mut messages = vec![vec![message.clone()]];
-    let count = Arc::new(AtomicUsize::new(0));
-    let counted = count.clone();
-    let writer = ExportWriter::new(Vec::new(), Box::new(move || _ = counted.fetch_add(1, Ordering::Relaxed)));
-    let text = writer
-        .write(&lists, Default::default(), &Default::default(), "2020-03-24 18:31:21", || {
-            messages.pop().unwrap_or_default()
-        })
-        .unwrap();
-    let text = String::from_utf8(text).unwrap();
-    assert_eq!(count.load(Ordering::Relaxed), 10, "six records, the three latches that they close, and a message");
-    assert!(text.contains(r#""who":{"peerhost":[49,48,46,48,46,48,46,49]}"#), "as in 4.4: {text}");
-    assert!(text.find("\"old\"") < text.find("\"new\""), "4.4 takes the last one for the newest: {text}");
-
-    let data = ImportedData::from_export(&text).unwrap();
-    let same = import_legacy_hash(LegacyHash::Sha256, &data.users[&(Kind::Username, "joe".to_owned())].secret);
-    assert_eq!(same, Some(joe.hash));
-    assert_eq!(data.acl.values().map(|entry| entry.created_at).collect::<Vec<_>>(), [7, 8]);
-    assert_eq!(data.bans[&(Kind::PeerHost, "10.0.0.1".to_owned())], ban);
-    let accounts: Vec<_> = data.accounts.into_values().map(|old| old.into_account().unwrap()).collect();
-    assert_eq!(accounts, [viewer, night]);
-    assert_eq!(data.retained, [message]);
-    assert!(data.others.is_empty() && data.invalid.is_empty());
-}
-
-#[test]
-fn an_export_keeps_superusers_groups_acl_lists_and_ban_rules_out_of_the_fields_of_4_4() {
-    let user = auth::User::new(passwords::quick_hash("secret"), 5);
-    let rule = |topic: &str, allow| auth::AclRule {
-        topic: topic.to_owned(),
-        action: Action::PubSub,
-        allow,
-        only: auth::Restriction::default(),
-    };
-    let ban = Ban { by: "by".to_owned(), reason: String::new(), at: 1, until: None, ..Ban::default() };
-    let mut records = vec![
-        Record::new(
-            "users",
-            auth::User::key(Kind::Username, "root"),
-            json!(auth::User { is_superuser: true, ..user.clone() }),
-        ),
-        Record::new("users", auth::User::key_in("tcp:a", Kind::ClientId, "lamp"), json!(user)),
-    ];
-    records.push(Record::of_acl_list(Kind::All, "", &AclList::new(vec![rule("b", false), rule("#", true)], 7)));
-    records.push(Record::new("bans", Ban::key(Kind::ClientIdRe, "^test-"), json!(ban)));
-    let mut lists = Lists::default();
-    records.iter().for_each(|record| drop(lists.apply(&record.key, Some(&record.value))));
-    let mut writer = ExportWriter::new(Vec::new(), Box::new(|| ()));
-    writer.acl_file = Some("{deny, all}.\n".to_owned());
-    writer.setting_files.insert("acl_file".to_owned(), "text".to_owned());
-    let text = writer.write(&lists, Default::default(), &Default::default(), "", Vec::new).unwrap();
-    let text = String::from_utf8(text).unwrap();
-    let of_4_4 = text.split(export::OWN).next().unwrap();
-    assert!(of_4_4.contains("root") && !of_4_4.contains("lamp") && !of_4_4.contains("test-"), "{text}");
-
-    let data = ImportedData::from_export(&text).unwrap();
-    assert!(
-        data.records(LegacyHash::Sha256)
-            .map(|it| (it.key, it.value))
-            .eq(records.into_iter().map(|it| (it.key, it.value)))
-    );
-    assert_eq!((data.acl_file.unwrap().as_str(), data.setting_files["acl_file"].as_str()), ("{deny, all}.\n", "text"));
-    let refusal = ImportedData::from_export(&text.replace("^test-", "(")).unwrap_err().to_string();
-    assert_eq!(refusal, "the entry 1 of flockmq.ban_rules cannot be read");
-}
-
-#[test]
-fn retained_messages_do_not_count_towards_the_size_of_an_import() {
-    let message = |n: u32| {
-        let (topic, properties) = (format!("t/{n}"), mqtt::Properties::NONE);
-        let (qos, created) = (mqtt::QoS::AtLeastOnce, mqtt::Epoch(7));
-        let (payload, publisher) = (&b"],\n"[..], &b"p"[..]);
-        mqtt::MessageRef { topic: &topic, payload, properties, qos, retain: true, created, expiry: None, publisher }
-            .to_message()
-    };
-    let export = |acl_bytes: usize| {
-        let mut writer = ExportWriter::new(Vec::new(), Box::new(|| ()));
-        writer.acl_file = Some(" ".repeat(acl_bytes));
-        let mut all = Vec::from_iter((0..100).map(message));
-        writer
-            .write(&Lists::default(), Default::default(), &Default::default(), "", || std::mem::take(&mut all))
-            .unwrap()
-    };
-    let text = export(10);
-    let data = ImportedData::from_large_export(&text[..], 1_000).unwrap();
-    assert!(text.len() > 10_000 && data.acl_file.is_some());
-    assert_eq!(data.retained, Vec::from_iter((0..100).map(message)));
-    assert!(ImportedData::from_large_export(&text[..text.len() / 2], 1_000).is_err(), "half a file is no export");
-    let refusal = ImportedData::from_large_export(&export(1_000)[..], 1_000).unwrap_err();
-    assert!(refusal.to_string().contains("beside retained messages"), "{refusal}");
 }
 
 #[test]

@@ -49,7 +49,7 @@ await step("a backup is made, downloaded, deleted, uploaded and imported", async
   await send("POST", "banned", { as: "clientid", who: "saved" });
   await open("backups");
   await act("Make a backup");
-  const [download] = await Promise.all([page.waitForEvent("download"), click("Download")]);
+  const [download] = await Promise.all([page.waitForEvent("download"), page.locator("a[download]").click()]);
   await act("Delete");
   assert.deepEqual(await get("data/export"), []);
   await send("DELETE", "banned/clientid/saved");

@@ -211,3 +211,30 @@ fn exports_of_a_migrated_node_restore_it_whole_on_an_empty_one() {
     let mut client = third.connect("c").login("later", "later-secret").open();
     assert_eq!(client.publish_with("edited", "", 1, false, vec![]), 0x87);
 }
+
+#[test]
+fn a_large_archive_is_fetched_through_another_node_uploaded_and_imported() {
+    let (mut first, mut second, mut new) = (node_at_recording(), node_at_recording(), node_at_recording());
+    first.start();
+    second.start().ctl(&["cluster", "join", &first.name]).ok();
+    // Random letters keep the archive large.
+    let mut state = 7_u64;
+    let mut letter = |_| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        char::from(b'0' + (state >> 58) as u8)
+    };
+    let (mut client, topics) = (first.client("writer"), ["a", "b", "c", "d"]);
+    topics.iter().for_each(|topic| client.retain(topic, &String::from_iter((0..900_000).map(&mut letter))));
+    let name = Api::admin(&first).send("POST", "data/export", b"").expect(200)["filename"].take();
+    let name = name.as_str().unwrap();
+    let archive = Api::admin(&second).get(&format!("data/files/{name}?node={}", first.name)).bytes;
+    assert!(archive.len() > 2 << 20 && archive == fs::read(first.root.join("data/backup").join(name)).unwrap());
+
+    let admin = Api::admin(new.start());
+    admin.upload("data/files", name, &archive).expect(204);
+    assert!(archive == fs::read(new.root.join("data/backup").join(name)).unwrap());
+    let in_base64 = admin.get(&format!("/api/v4/data/file/{name}")).bytes;
+    let done = admin.send("POST", "/api/v4/data/import", &in_base64).expect(200);
+    assert_eq!(done["data"]["imported"]["retained messages"], 4, "{done}");
+    assert_eq!(new.retained(), topics);
+}

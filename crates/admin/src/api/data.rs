@@ -1,8 +1,9 @@
 //! Export and import of the cluster's data as JSON files of EMQ X 4.4.
 
 use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
+use std::io::{self, Cursor, Seek, SeekFrom, Write};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -10,36 +11,36 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use config::foreign_file::{self, ExpectedFormat};
 use emqx4::lenient;
+use emqx5::Overlay;
 use emqx5::data::archive;
-use management::Admin;
-use management::Requester;
-use management::query::Query;
-use management::rule_engine::rollout::apply_on_all_nodes;
+use management::query::{self, Query};
+use management::refusal::run_blocking;
 use management::transfer::exports::Export;
-use management::transfer::import::{ImportSource, ImportStep, Imported};
-use management::transfer::{Accounts, Failure, Progress, TenantChoice, Transfer};
+use management::transfer::import::{Import, ImportRequest, ImportSource, Imported, nothing_imported, open_file};
+use management::transfer::spool::{Source, Spool, read_up_to};
+use management::transfer::upload::{BASE64, Envelope, is_archive};
+use management::transfer::{Progress, TenantChoice, failed, import_failed, refusal};
+use management::{Admin, Code, Refusal, Result, Scope, query_table};
 use platform::format::unpadded_local_time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use crate::rest::large_body::{self, Encoding, LargeBody};
 use crate::rest::schema::WithoutEnvelope;
-use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
+use crate::rest::{Answer, Done, Endpoint, Request, endpoint_table};
+use crate::v5::rules::{self, LoadMode};
 
 /// Time limit for an import by another node.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(3600);
-/// Maximum size of a file that the API returns in an answer, in bytes.
-const READ_BYTES_MAX: u64 = 64 << 20;
 /// Size of a part of a file that fits into the reply of a node, in bytes.
-const PART_BYTES: u64 = 512 << 10;
-/// The field `encoding` of an archive.
-const BASE64: &str = "base64";
+const PART_BYTES: usize = 512 << 10;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     POST "/api/v4/data/export" export, "Writes users, ACL rules, bans, accounts, rules, resources, retained messages and the settings of the cluster to a file in data/backup. It lacks sessions, and the messages of queues, streams and buffers. ?retained=false leaves the retained messages out." -> ExportFile where ["retained"];
     GET "/api/v4/data/export" files, "Lists the files of exports of all running nodes, the oldest first." -> Vec<ExportFile>;
-    GET "/api/v4/data/file/{file}" read, "Returns the text of a file of this node." -> WithoutEnvelope<FileText>;
-    POST "/api/v4/data/file" upload, "Stores a file on this node. Fields: file (its text), filename, and encoding (base64) for an archive." (UploadBody) -> Stored;
+    GET "/api/v4/data/file/{file}" read, "Returns the text of a file of this node. With ?raw=true the answer is the file itself." -> WithoutEnvelope<FileText> where ["raw"];
+    POST "/api/v4/data/file" upload, "Stores a file on this node. Fields: file (its text), filename, and encoding (base64) for an archive. With ?raw=true&filename=NAME the body is the file itself." (UploadBody) -> Stored where ["raw", "filename"];
     DELETE "/api/v4/data/file/{file}" delete, "Deletes a file of this node." -> Done;
     POST "/api/v4/data/import" import, "Imports a file. Fields: filename, node, and restore_deleted for the tenants that this cluster has deleted. Without them the body is the export. The answer names what was skipped." (Map<String, Value>) -> Imported;
     POST "/api/v4/data/tenants/{name}/export" export_tenant, "Writes the users, ACL rules, bans, accounts and retained messages of one tenant to a file in data/backup." -> ExportFile;
@@ -51,10 +52,26 @@ query_table! {
     "ExportFiles" ListFiles -> Vec<(u64, ExportFile)> = |admin| local_files(admin).await;
     /// Imports a file of the node, with keys that replace those of the file.
     "ImportFile" ImportFile(filename: String, env: Map<String, Value>) -> std::result::Result<Imported, Failure> =
-        |admin| import_on_this_node(admin, ImportSource::File { filename, path: None, env }, Requester::default()).await;
+        |admin| {
+            let (source, (tenants, requester)) = (ImportSource::File { filename, path: None }, Default::default());
+            Ok(import_here(admin, ImportRequest { source, env, tenants, requester }).await?)
+        };
     /// A part of a file in base64. It is empty at the end, and `None` if there is no such file.
     "ExportFilePart" ReadPart(filename: String, offset: u64) -> Option<String> = |admin| local_part(admin, filename, offset).await;
-    "DeleteExportFile" DeleteFile(filename: String) -> std::result::Result<bool, Failure> = |admin| delete_local(admin, filename).await;
+    "DeleteExportFile" DeleteFile(filename: String) -> std::result::Result<bool, Failure> = |admin| Ok(delete_local(admin, filename).await?);
+}
+
+/// A refusal in the reply of a node.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Failure {
+    error: String,
+    message: String,
+}
+
+impl From<Refusal> for Failure {
+    fn from(Refusal { error, message, .. }: Refusal) -> Failure {
+        Failure { error, message }
+    }
 }
 
 /// `POST /data/export`.
@@ -86,6 +103,7 @@ struct Stored {
 }
 
 #[derive(Deserialize, JsonSchema)]
+#[expect(dead_code, reason = "the fields are checked and documented here, and read as an Envelope")]
 struct UploadBody {
     file: Option<String>,
     filename: Option<String>,
@@ -94,7 +112,7 @@ struct UploadBody {
 
 async fn export(admin: &Admin, request: Request) -> Result<Answer> {
     let with_retained = request.query("retained") != Some("false");
-    let file = admin.transfer.spawn(move |transfer| transfer.export(with_retained)).await.map_err(refusal)?;
+    let file = admin.transfer.write(move |job| job.export(with_retained)).await?;
     Answer::data(&file_json(admin, file))
 }
 
@@ -103,7 +121,7 @@ async fn export_tenant(admin: &Admin, request: Request) -> Result<Answer> {
     if management::tenants::find(&admin.node, &name).is_none() {
         return Err(Refusal::not_found("there is no such tenant"));
     }
-    let file = admin.transfer.spawn(move |transfer| transfer.export_tenant(&name)).await.map_err(refusal)?;
+    let file = admin.transfer.write(move |job| job.export_tenant(&name)).await?;
     Answer::data(&file_json(admin, file))
 }
 
@@ -118,28 +136,27 @@ pub async fn files_of_cluster(admin: &Admin) -> Result<Vec<(u64, ExportFile)>> {
     Ok(files)
 }
 
-/// Returns the content of a file of a node. `None` if it has no such file.
-pub async fn file_of_node(admin: &Admin, node: &str, filename: &str) -> Result<Option<Vec<u8>>> {
-    let mut content = Vec::new();
-    while content.len() as u64 <= READ_BYTES_MAX {
-        let part = ask_node(admin, node, query::TIMEOUT, ReadPart(filename.to_owned(), content.len() as u64)).await?;
-        match part.as_deref().and_then(lenient::base64) {
-            None => return Ok(None),
-            Some(part) if part.is_empty() => return Ok(Some(content)),
-            Some(part) => content.extend(part),
-        }
+/// Returns a file of a node; that of another node as a temporary copy. `None` if the node has no such file.
+pub async fn file_of_node(admin: &Admin, node: &str, filename: &str) -> Result<Option<Source>> {
+    let exports = &admin.transfer.exports;
+    if node == admin.node.name() {
+        return exports.find(filename).map(|path| open_file(&path).map_err(failed)).transpose();
     }
-    Err(refusal(Failure::new("too_large", format!("copy the file from data/backup of {node} instead"))))
+    let (mut copy, mut offset) = (Spool::new(&exports.data_dir).map_err(failed)?, 0);
+    loop {
+        let part = ask_node(admin, node, query::TIMEOUT, ReadPart(filename.to_owned(), offset)).await?;
+        let Some(part) = part.as_deref().and_then(lenient::base64) else { return Ok(None) };
+        if part.is_empty() {
+            return Ok(Some(Box::new(copy.finish().map_err(failed)?)));
+        }
+        offset += part.len() as u64;
+        copy = run_blocking(move || copy.write_all(&part).map(|()| copy)).await?.map_err(failed)?;
+    }
 }
 
 /// Deletes a file of a node. Returns false if it has no such file.
 pub async fn delete_file_of_node(admin: &Admin, node: &str, filename: String) -> Result<bool> {
-    ask_node(admin, node, query::TIMEOUT, DeleteFile(filename)).await?.map_err(refusal)
-}
-
-/// Imports a file of another node there.
-pub async fn import_on_node(admin: &Admin, node: &str, filename: String, env: Map<String, Value>) -> Result<Imported> {
-    ask_node(admin, node, IMPORT_TIMEOUT, ImportFile(filename, env)).await?.map_err(refusal)
+    ask_node(admin, node, query::TIMEOUT, DeleteFile(filename)).await?.map_err(|it| refusal(&it.error, it.message))
 }
 
 async fn ask_node<Q: Query>(admin: &Admin, node: &str, limit: Duration, query: Q) -> Result<Q::Reply> {
@@ -151,141 +168,152 @@ async fn ask_node<Q: Query>(admin: &Admin, node: &str, limit: Duration, query: Q
 }
 
 async fn local_part(admin: &Admin, filename: String, offset: u64) -> Option<String> {
-    let read = move |transfer: &Transfer| {
-        let (mut file, mut part) = (File::open(transfer.exports.find(&filename)?).ok()?, Vec::new());
-        file.seek(SeekFrom::Start(offset)).and_then(|_| file.take(PART_BYTES).read_to_end(&mut part)).ok()?;
-        Some(BASE64_STANDARD.encode(part))
+    let path = admin.transfer.exports.find(&filename)?;
+    let read = move || -> io::Result<_> {
+        let mut file = File::open(path)?;
+        file.seek(SeekFrom::Start(offset))?;
+        Ok(BASE64_STANDARD.encode(read_up_to(&mut file, PART_BYTES)?))
     };
-    admin.transfer.spawn(move |transfer| Ok(read(transfer))).await.ok().flatten()
+    run_blocking(read).await.ok()?.ok()
 }
 
-async fn delete_local(admin: &Admin, filename: String) -> std::result::Result<bool, Failure> {
-    let delete =
-        move |transfer: &Transfer| transfer.exports.delete(&filename).map_err(|error| Failure::new("failed", error));
-    admin.transfer.spawn(delete).await
+async fn delete_local(admin: &Admin, filename: String) -> Result<bool> {
+    let exports = admin.transfer.exports.clone();
+    run_blocking(move || exports.delete(&filename)).await?.map_err(failed)
 }
 
 /// Returns the export files of this node, each with its modification time in seconds since 1970.
 async fn local_files(admin: &Admin) -> Vec<(u64, ExportFile)> {
-    let files = admin.transfer.spawn(|transfer| Ok(transfer.exports.list())).await.unwrap_or_default();
+    let exports = admin.transfer.exports.clone();
+    let files = run_blocking(move || exports.list()).await.unwrap_or_default();
     files.into_iter().map(|file| (file.written_at, file_json(admin, file))).collect()
 }
 
 /// Returns the text of an export file. As in 4.4, the answer is not wrapped in `code` and `data`.
 async fn read(admin: &Admin, request: Request) -> Result<Answer> {
     let filename = request.path_part("file");
-    let read = move |transfer: &Transfer| {
-        let not_found = || Failure::new("not_found", format!("there is no file {filename}"));
-        let path = transfer.exports.find(&filename).ok_or_else(not_found)?;
-        if path.metadata().is_ok_and(|found| found.len() > READ_BYTES_MAX) {
-            return Err(Failure::new("too_large", format!("copy {} instead", path.display())));
-        }
-        let encoding = filename.ends_with(archive::ENDING).then_some(BASE64);
-        let file = match encoding {
-            Some(_) => std::fs::read(path).map(|bytes| BASE64_STANDARD.encode(bytes)),
-            None => std::fs::read_to_string(path),
-        };
-        let file = file.map_err(|error| Failure::new("failed", error))?;
-        Ok(Answer::Json(json!(FileText { filename, file, encoding }).to_string().into_bytes()))
+    let file = file_of_node(admin, admin.node.name(), &filename).await?;
+    let file = file.ok_or_else(|| refusal("not_found", format!("there is no file {filename}")))?;
+    if request.query("raw") == Some("true") {
+        return large_body::send(file, Encoding::Raw, Default::default()).await.map(Answer::File);
+    }
+    let encoding = filename.ends_with(archive::ENDING).then_some(BASE64);
+    // The file goes in the place of its mark, which no name of a file has.
+    let answer = json!(FileText { filename, file: "/".to_owned(), encoding }).to_string();
+    let (before, after) = answer.split_once('/').unwrap_or_default();
+    let encoding = encoding.map_or(Encoding::Escaped, |_| Encoding::Base64);
+    large_body::send(file, encoding, [before.to_owned(), after.to_owned()]).await.map(Answer::File)
+}
+
+/// Returns the body as it has come.
+fn raw_body(request: &Request) -> Source {
+    match request.large_body.clone() {
+        Some(LargeBody(file)) => Box::new(file),
+        None => Box::new(Cursor::new(request.bytes().to_vec())),
+    }
+}
+
+/// Reads a body in JSON. A small one may have the liberties of all requests, such as fields in the query.
+async fn envelope(admin: &Admin, request: &Request) -> Result<Envelope> {
+    let body = match request.large_body {
+        Some(_) => raw_body(request),
+        None => Box::new(Cursor::new(Value::Object(request.body()?).to_string())),
     };
-    admin.transfer.spawn(read).await.map_err(refusal)
+    let exports = admin.transfer.exports.clone();
+    let mut envelope = run_blocking(move || Envelope::read(body, &exports)).await??;
+    for (name, field) in envelope.fields.iter_mut().filter(|(_, it)| it.is_null() && request.needs_emqx4_format()) {
+        *field = request.query(name).into();
+    }
+    Ok(envelope)
 }
 
 async fn upload(admin: &Admin, request: Request) -> Result<Answer> {
-    let UploadBody { file, filename, encoding } = request.body()?;
-    let Some(file) = file else { return Err(Refusal::emqx4_message("missing_required_params")) };
-    let archive = decode_archive(&file, encoding.as_deref())?;
-    let save = move |transfer: &Transfer| match archive {
-        Some(bytes) => transfer.save_uploaded_archive(&filename.unwrap_or_default(), &bytes),
-        None => transfer.save_uploaded_export(filename.as_deref(), &file),
+    let (file, name, is_packed) = if request.query("raw") == Some("true") {
+        let name = request.query("filename");
+        (raw_body(&request), name.map(str::to_owned), name.is_some_and(|it| it.ends_with(archive::ENDING)))
+    } else {
+        if request.large_body.is_none() {
+            request.body::<UploadBody>()?;
+        }
+        let Envelope { fields, file, .. } = envelope(admin, &request).await?;
+        let file = file.ok_or_else(|| Refusal::emqx4_message("missing_required_params"))?;
+        (file, fields["filename"].as_str().map(str::to_owned), fields["encoding"] == BASE64)
     };
-    admin.transfer.spawn(save).await.map_err(refusal)?;
+    let saved = admin.transfer.write(move |job| match is_packed {
+        true => job.save_uploaded_archive(&name.unwrap_or_default(), file),
+        false => job.save_uploaded_export(name.as_deref(), file),
+    });
+    saved.await?;
     Answer::data(&Stored { node: admin.node.name().to_owned() })
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
-    let has_existed = delete_local(admin, request.path_part("file")).await.map_err(refusal)?;
-    Answer::ok_if(has_existed, Refusal::emqx4_message("not_found"))
+    Answer::ok_if(delete_local(admin, request.path_part("file")).await?, Refusal::emqx4_message("not_found"))
 }
 
-/// Returns the bytes of the field `file` if they are those of an archive.
-fn decode_archive(file: &str, encoding: Option<&str>) -> Result<Option<Vec<u8>>> {
-    let decode = |_| lenient::base64(file).ok_or_else(|| Refusal::bad_parameter("file is not in base64"));
-    encoding.filter(|encoding| *encoding == BASE64).map(decode).transpose()
-}
-
-async fn import(admin: &Admin, request: Request) -> Result<Answer> {
-    let mut choice = TenantChoice { only: request.optional_path_part("name"), restores_deleted: false };
-    let requester = request.requester();
-    if admin.transfer.exports.has_archives && archive::is_archive(request.bytes()) {
-        let source = ImportSource::Archive(request.bytes().to_vec());
-        return Answer::data(&import_chosen(admin, source, requester, choice).await.map_err(refusal)?);
-    }
-    let mut body: Map<String, Value> =
-        match (request.body(), foreign_file::describe_actual_format(request.bytes(), ExpectedFormat::Export)) {
-            (Err(_), Some(why)) => {
-                return Ok(Answer::Text(StatusCode::BAD_REQUEST, format!("Bad Request: {why}")));
-            }
-            (Ok(body), Some(why)) if !Map::contains_key(&body, "version") && !body.contains_key("file") => {
-                return Err(refusal(Failure::new("import_failed", why)));
-            }
-            (body, _) => body?,
-        };
-    choice.restores_deleted = body.remove("restore_deleted") == Some(true.into());
-    let mut word = |name| match body.remove(name) {
-        Some(Value::String(text)) => Some(text),
-        _ => None,
+async fn import(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
+    let mut body = raw_body(&request);
+    let Envelope { fields, file, body } = if admin.transfer.exports.has_archives && is_archive(&mut body) {
+        Envelope { fields: Map::new(), file: None, body }
+    } else if let Some(why) = foreign_file::describe_actual_format(request.bytes(), ExpectedFormat::Export)
+        && request.body::<Map<String, Value>>().is_err()
+    {
+        return Ok(Answer::Text(StatusCode::BAD_REQUEST, format!("Bad Request: {why}")));
+    } else {
+        envelope(admin, &request).await?
     };
-    let (filename, on, encoding) = (word("filename"), word("node"), word("encoding"));
-    let path = word("path").filter(|_| request.owns_node()).map(PathBuf::from);
-    // The body may be the answer of `GET /data/file/{file}`. It then contains the export, and no node needs to have the
-    // file.
-    let source = match (word("file"), filename) {
-        (Some(text), _) => {
-            decode_archive(&text, encoding.as_deref())?.map_or(ImportSource::Text(text), ImportSource::Archive)
-        }
-        (None, None) => ImportSource::Json(Value::Object(body)),
+    let fields = Value::Object(fields);
+    let word = |name: &str| fields[name].as_str().map(str::to_owned);
+    // The body may be the answer of `GET /data/file/{file}`. It then contains the export, and no node needs to have the file.
+    let (source, env) = match (file, word("filename")) {
         (None, Some(filename)) => {
-            let env = body.remove("env").and_then(|env| env.as_object().cloned()).unwrap_or_default();
-            ImportSource::File { filename, path, env }
+            let path = word("path").filter(|_| request.owns_node()).map(PathBuf::from);
+            (ImportSource::File { filename, path }, fields["env"].as_object().cloned().unwrap_or_default())
         }
+        (file, _) => (ImportSource::Content(file.unwrap_or(body)), Map::new()),
     };
-    let imported = match (request.scope_of_node(on.as_deref()), source) {
-        (Scope::Node(node), ImportSource::File { .. }) if choice != TenantChoice::default() => {
-            return Err(Refusal::bad_parameter(format!("send this request to {node}, which has the file")));
-        }
-        (Scope::Node(node), ImportSource::File { filename, env, .. }) => {
-            import_on_node(admin, &node, filename, env).await?
-        }
-        (_, source) => import_chosen(admin, source, requester, choice).await.map_err(refusal)?,
-    };
-    Answer::data(&imported)
+    let tenants =
+        TenantChoice { only: request.optional_path_part("name"), restores_deleted: fields["restore_deleted"] == true };
+    let node = word("node").filter(|name| request.scope_of_node(Some(name)) != Scope::ThisNode);
+    Answer::data(
+        &import_from(admin, node, ImportRequest { source, env, tenants, requester: request.requester() }).await?,
+    )
 }
 
-/// Runs an import on this node. Returns when all running nodes use the imported rules and settings.
-pub async fn import_on_this_node(
-    admin: &Admin,
-    source: ImportSource,
-    requester: Requester,
-) -> std::result::Result<Imported, Failure> {
-    import_chosen(admin, source, requester, TenantChoice::default()).await
-}
-
-async fn import_chosen(
-    admin: &Admin,
-    source: ImportSource,
-    requester: Requester,
-    choice: TenantChoice,
-) -> std::result::Result<Imported, Failure> {
-    let accounts = if requester.is_api_key { Accounts::Excluded } else { Accounts::Included };
-    let done = match admin.transfer.spawn(move |transfer| transfer.import(source, accounts, &choice)).await? {
-        ImportStep::Read(content) => crate::v5::restore::restore(admin, *content, requester).await?,
-        ImportStep::Stored(done) => done,
-    };
-    if ["rules", "resources"].iter().any(|kind| done.imported.contains_key(*kind)) {
-        // The error is ignored: the query fails only while this node stops, and the imported records are already on disk.
-        let _ = apply_on_all_nodes(admin).await;
+/// Runs an import, which goes on if the caller leaves. The file of another `node` is copied, so that the rights and the consent of
+/// the caller count.
+pub async fn import_from(admin: &Arc<Admin>, node: Option<String>, mut request: ImportRequest) -> Result<Imported> {
+    if let (Some(node), ImportSource::File { filename, .. }) =
+        (node.filter(|it| it != admin.node.name()), &request.source)
+    {
+        match file_of_node(admin, &node, filename).await? {
+            Some(copy) => request.source = ImportSource::Content(copy),
+            // Only that node can read a directory that it has set aside.
+            None if !request.requester.is_api_key && request.tenants == TenantChoice::default() => {
+                let done = ask_node(admin, &node, IMPORT_TIMEOUT, ImportFile(filename.clone(), request.env)).await?;
+                return done.map_err(|it| refusal(&it.error, it.message));
+            }
+            None => return Err(refusal("not_found", "backup file not found")),
+        }
     }
+    let admin = admin.clone();
+    platform::task::spawn(async move { import_here(&admin, request).await }).await.map_err(|_| Refusal::stopping())?
+}
+
+/// Returns when all running nodes use the imported rules and settings.
+async fn import_here(admin: &Admin, request: ImportRequest) -> Result<Imported> {
+    let consent = request.requester.consent;
+    let mut import = Import::open(admin, request).await?;
+    let Some(document) = import.document.take() else { return import.run(admin).await };
+    rules::load(admin, &document, Overlay::Merge, LoadMode::Check, consent)
+        .await
+        .map_err(|it| nothing_imported(it.message))?;
+    let mut done = import.run(admin).await?;
+    let skipped = rules::load(admin, &document, Overlay::Merge, LoadMode::Store, consent).await;
+    done.skip(
+        "rules and connectors",
+        skipped.map_err(|it| import_failed(format!("all is imported but the rules: {}", it.message)))?,
+    );
     Ok(done)
 }
 
@@ -300,16 +328,4 @@ fn file_json(admin: &Admin, file: Export) -> ExportFile {
         created_at: unpadded_local_time(file.written_at * 1_000),
         node: admin.node.name().to_owned(),
     }
-}
-
-pub fn refusal(failure: Failure) -> Refusal {
-    let Failure { error, message } = failure;
-    let code = match error.as_str() {
-        "unsupported_version" => Code::Word,
-        "bad_parameter" => Code::BadParameter,
-        _ => Code::Unnumbered,
-    };
-    // The HTTP ports show only a one-word error, as in 4.4, so the explanation is added in the field `cause`.
-    let cause = ["import_failed", "foreign_file"].contains(&error.as_str()).then(|| message.clone());
-    cause.into_iter().fold(Refusal::new(code, error, message), |refusal, cause| refusal.with_field("cause", cause))
 }

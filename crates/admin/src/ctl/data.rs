@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use management::transfer::Progress;
 use management::transfer::import::Imported;
 use serde::de::DeserializeOwned;
@@ -11,7 +13,7 @@ use super::call::CommandCall;
 use super::command::{Command, command};
 use super::failure::{Failure, Outcome, invalid_options};
 use super::parameter::{flag, option};
-use super::term::escape_control_characters;
+use super::term::{Program, escape_control_characters};
 use crate::api::data::ExportFile;
 
 /// Time limit for an export or import. A million users take minutes.
@@ -24,7 +26,6 @@ pub(super) const NOT_EXPORTED: &str = "Not in an export: sessions and their queu
 const EXPORT: Command =
     command("data export", "Export users, acls, bans, accounts, rules and retained messages to a file")
         .post("data/export?retained=true")
-        .columns("node filename size")
         .refusal("The emqx data export failed due to {cause}.")
         .run(export);
 
@@ -55,18 +56,21 @@ pub(super) const COMMANDS: &[Command] = &[
 
 fn export(call: &mut CommandCall<'_>) -> Outcome {
     let file: ExportFile = run_job_with_progress(call, &call.request()?.0, None)?;
-    let path = call.api.data_dir().join("backup").join(&file.filename);
-    call.print(&file, format!("The emqx data has been successfully exported to {}.\n", path.display()))?;
+    let path = match call.api.is_remote() {
+        true => format!("data/backup/{} of {}", file.filename, file.node),
+        false => call.api.data_dir().join("backup").join(&file.filename).display().to_string(),
+    };
+    call.print(&file, format!("The emqx data has been successfully exported to {path}.\n"))?;
     Ok(call.err.write_all(if call.json { "" } else { NOT_EXPORTED }.as_bytes())?)
 }
 
-/// Imports a file, and prints `success` and the skipped entries.
+/// Imports a file, and prints `success`, the skipped entries and the numbers of the others.
 pub(crate) fn import(call: &mut CommandCall<'_>, success: &str) -> Outcome {
     let file = call.arg("File");
     let mut body = json!({"filename": file, "path": std::path::absolute(&file).unwrap_or_default()});
     if call.api.is_remote() && std::path::Path::new(&file).is_file() {
         let unreadable = |why| Failure::new("import_failed", format!("{file} cannot be read: {why}"));
-        body = json!({"file": config::text_file::read(file.as_ref(), None).map_err(unreadable)?});
+        body = json!({"file": BASE64_STANDARD.encode(std::fs::read(&file).map_err(unreadable)?), "encoding": "base64"});
     }
     if call.flag("restore-deleted") {
         body["restore_deleted"] = true.into();
@@ -83,6 +87,10 @@ pub(crate) fn import(call: &mut CommandCall<'_>, success: &str) -> Outcome {
     let path = if call.value("tenant").is_some() { "data/tenants/{tenant}/import" } else { call.command.path };
     let done: Imported = run_job_with_progress(call, &call.request_to(path)?.0, Some(body))?;
     let mut text = format!("{success}\n");
+    // The text of EMQ X has no numbers.
+    for (kind, count) in done.imported.iter().filter(|_| call.program == Program::Flockmq) {
+        text += &format!("Imported {kind}: {count}\n");
+    }
     for (kind, names) in &done.skipped {
         text += &format!("Not imported: {kind}: {}\n", escape_control_characters(&names.join(", ")));
     }
@@ -96,8 +104,8 @@ fn run_job_with_progress<T: DeserializeOwned + Send>(
     body: Option<Value>,
 ) -> Result<T, Failure> {
     call.post_with_progress(path, body, JOB_TIMEOUT, |api| {
-        let Progress { job, done, total } = api.get("/api/v4/data/progress").ok()?;
+        let Progress { job, is_checking, done, total } = api.get("/api/v4/data/progress").ok()?;
         let far = if total == 0 { "reading".to_owned() } else { format!("{done} of {total} entries") };
-        Some(format!("{}: {far}", job?))
+        Some(format!("{}: {far}{}", job?, if is_checking { " checked" } else { "" }))
     })
 }

@@ -8,8 +8,6 @@ use std::path::Path;
 use auth::{Kind, user_file};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use config::text_file;
-use emqx4::ImportedData;
 use hyper::Method;
 use management::access::user_import::ImportedUsers;
 use serde_json::{Value, json};
@@ -211,8 +209,7 @@ fn import_with_new_passwords(
 fn import_export(call: &mut CommandCall<'_>, bytes: &[u8]) -> Outcome {
     let file = call.arg("File");
     let error = |reason: String| unreadable(&file, &reason);
-    let text = text_file::decode(bytes, None).map_err(error)?;
-    let data = ImportedData::from_export(&text).map_err(|why| error(why.to_string()))?;
+    let data = management::transfer::reader::read_users(bytes).map_err(|why| error(why.to_string()))?;
     if !data.invalid.is_empty() {
         return Err(error(format!("these entries are not valid: {}", data.invalid.join(", "))));
     }

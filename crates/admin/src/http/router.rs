@@ -41,7 +41,7 @@ const SOCKET_BODY_BYTES_MAX: usize = 64 * 1024;
 /// Maximum size of a request body, in bytes, as in 4.4. Bodies are only read after authentication.
 const BODY_BYTES_MAX: usize = 8_000_000;
 
-/// Maximum size of an import of MQTT users, of a manifest or of an export, in bytes: a file of 64 MB in base64.
+/// Maximum size of an import of MQTT users or of a manifest, in bytes: a file of 64 MB in base64.
 const USER_IMPORT_BYTES_MAX: usize = 90_000_000;
 
 /// Maximum size of the body of a login request, which anybody may send.
@@ -103,7 +103,7 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
         let mut route = on(method, respond);
         let large =
             ["/api/v4/data/", "/api/v4/rules", "/api/v4/resources", "/api/v4/acl_lists", "/api/v4/payload_schemas"];
-        let imports = ["/api/v4/auth_import", "/api/v4/manifest/apply", "/api/v4/data/import", "/api/v4/data/file"];
+        let imports = ["/api/v4/auth_import", "/api/v4/manifest/apply"];
         if imports.contains(&endpoint.path) && endpoint.method == Method::POST {
             route = route.layer(DefaultBodyLimit::max(USER_IMPORT_BYTES_MAX));
         } else if large.iter().any(|start| endpoint.path.starts_with(start)) {
@@ -142,6 +142,9 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     let is_change = audit::is_audited_change(http.method(), http.uri().path());
     let row_limit = admin.node.settings().management.row_limit;
     let uri = http.uri().clone();
+    if let Err((status, why)) = crate::rest::large_body::receive(&admin, endpoint.path, &mut http).await {
+        return http_error(status, Code::BadParameter, "bad_request", &why);
+    }
     let request = match Request::read(http, admin.node.name().to_owned(), row_limit).await {
         Err(_) if is_classic => return (StatusCode::BAD_REQUEST, "Bad Request").into_response(),
         Err(response) => return response,

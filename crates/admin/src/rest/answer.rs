@@ -29,6 +29,8 @@ pub enum Answer {
     Csv(String, String),
     /// A stream of JSON Lines, with the expected number of items.
     Lines(u64, Body),
+    /// A file that is read while it is sent.
+    File(Response),
 }
 
 /// The `data` of the answer to a successful change that returns nothing else.
@@ -190,6 +192,7 @@ impl IntoResponse for Answer {
             Answer::Done => json_response(StatusCode::OK, br#"{"code":0,"data":{"result":"ok"}}"#.to_vec()),
             Answer::Json(body) => json_response(StatusCode::OK, body),
             Answer::Text(status, text) => (status, text).into_response(),
+            Answer::File(response) => response,
             Answer::Csv(name, text) => {
                 let disposition = format!("attachment; filename=\"{name}\"");
                 ([(CONTENT_TYPE, "text/csv"), (CONTENT_DISPOSITION, disposition.as_str())], text).into_response()

@@ -5,6 +5,7 @@ pub mod archive;
 pub mod client_index;
 pub mod endpoint;
 pub mod errors;
+pub mod large_body;
 pub mod majority;
 pub mod page;
 pub mod paging;

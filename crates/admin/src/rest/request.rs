@@ -16,6 +16,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::errors::http_error;
+use super::large_body::LargeBody;
 use crate::http::preferences::{EXTENDED, prefers};
 use crate::rest::page::Page;
 
@@ -65,6 +66,8 @@ pub(crate) struct Request {
     path: HashMap<String, String>,
     query: HashMap<String, String>,
     body: Bytes,
+    /// An export that has come in place of `body`.
+    pub large_body: Option<LargeBody>,
     /// The kind of account of the HTTP port that received the request. `None` for the Unix socket.
     pub port: Option<AccountKind>,
     is_classic: bool,
@@ -97,6 +100,7 @@ impl Request {
             path: HashMap::new(),
             query: HashMap::new(),
             body: if body.is_null() { Bytes::new() } else { body.to_string().into() },
+            large_body: None,
             port: Some(AccountKind::User),
             is_classic: true,
             consent: Consent::Missing,
@@ -118,6 +122,7 @@ impl Request {
         let (is_probe, is_classic) = (is_kubelet(http.headers()), needs_emqx4_format(&http));
         let namespace = http.extensions().get::<Namespace>().cloned().unwrap_or_default();
         let is_tenant_account = http.extensions().get::<AccountTenant>().is_some();
+        let large_body = http.extensions().get().cloned();
         let (mut parts, body) = http.into_parts();
         let bad = |text: String| http_error(StatusCode::BAD_REQUEST, Code::BadParameter, "bad_request", &text);
         let Path(path) = Path::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
@@ -140,6 +145,7 @@ impl Request {
                     path,
                     query,
                     body,
+                    large_body,
                     port,
                     is_classic,
                     consent,

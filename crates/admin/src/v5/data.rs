@@ -1,22 +1,26 @@
 //! Backups: the routes below `data/`, and the commands `data export` and `data import`.
 
+use std::io::Cursor;
 use std::path::Path;
+use std::sync::Arc;
 
 use emqx5::data::archive;
 use hyper::Method;
 use management::Admin;
-use management::transfer::Accounts;
-use management::transfer::import::ImportSource;
+use management::refusal::run_blocking;
+use management::transfer::import::{ImportRequest, ImportSource};
+use management::transfer::{Accounts, upload};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::time::rfc3339;
-use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::api::data::{self, refusal};
+use super::{Error, Reply, Request, Result, Route, multipart, route_table};
+use crate::api::data;
 use crate::ctl::call::CommandCall;
 use crate::ctl::command::{Command, command};
 use crate::ctl::data::{IMPORT, JOB_TIMEOUT};
 use crate::ctl::failure::{Failure, Outcome};
+use crate::rest::large_body::{self, Encoding, LargeBody};
 
 pub(super) const ROUTES: &[Route] = route_table! {
     POST "data/export" Administrator export, "Writes the data of the cluster to an archive in data/backup.";
@@ -68,26 +72,20 @@ async fn export(admin: &Admin, request: Request) -> Result<Reply> {
     if !request.bytes().is_empty() && !request.body::<Map<String, Value>>()?.is_empty() {
         return Err(Error::bad_request("An export has all data: root_keys and table_sets are not supported"));
     }
-    let accounts = if request.is_api_key() { Accounts::Excluded } else { Accounts::Included };
-    let file = admin.transfer.spawn(move |transfer| transfer.export_archive(accounts)).await.map_err(refusal)?;
+    let accounts = Accounts::of(&request.requester());
+    let file = admin.transfer.write(move |job| job.export_archive(accounts)).await?;
     Reply::ok(&FileJson::new(admin.node.name().to_owned(), file.name, file.size, file.written_at))
 }
 
-async fn import(admin: &Admin, request: Request) -> Result<Reply> {
+async fn import(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
     let ImportBody { filename, node } = request.body()?;
-    let done = match node.filter(|node| node != admin.node.name()) {
-        Some(node) if !request.is_api_key() => data::import_on_node(admin, &node, filename, Map::new()).await,
-        // The other node would not know that the caller is a key.
-        Some(node) => {
-            let bytes = data::file_of_node(admin, &node, &filename).await?;
-            let source = ImportSource::Archive(bytes.ok_or_else(|| Error::bad_request("backup file not found"))?);
-            data::import_on_this_node(admin, source, request.requester()).await.map_err(refusal)
-        }
-        None => {
-            let source = ImportSource::File { filename, path: None, env: Map::new() };
-            data::import_on_this_node(admin, source, request.requester()).await.map_err(refusal)
-        }
-    };
+    let (source, requester) = (ImportSource::File { filename, path: None }, request.requester());
+    let done = data::import_from(
+        admin,
+        node,
+        ImportRequest { source, env: Map::new(), tenants: Default::default(), requester },
+    )
+    .await;
     // The answer has no body, so only the log can name the rest.
     for (kind, names) in done.map_err(|refusal| Error::bad_request(refusal.message))?.skipped {
         tracing::warn!(kind, names = names.join(", "), "entries of a backup are not imported");
@@ -103,20 +101,27 @@ async fn list(admin: &Admin, request: Request) -> Result<Reply> {
 }
 
 async fn upload(admin: &Admin, request: Request) -> Result<Reply> {
-    let file = request.uploaded_file()?;
-    let (name, bytes) = (file.name, file.bytes.to_vec());
-    admin.transfer.spawn(move |transfer| transfer.save_uploaded_archive(&name, &bytes)).await.map_err(refusal)?;
+    let (name, packed) = if let Some(LargeBody(form)) = request.large_body.clone() {
+        let (content_type, dir) =
+            (request.header("content-type").unwrap_or_default().to_owned(), admin.transfer.exports.data_dir.clone());
+        let found = run_blocking(move || multipart::large_file(&content_type, &form, &dir)).await?;
+        found.map_err(|why| Error::bad_request(why.to_string()))?
+    } else {
+        request.uploaded_file().map(|file| (file.name, Box::new(Cursor::new(file.bytes.to_vec())) as _))?
+    };
+    admin.transfer.write(move |job| job.save_uploaded_archive(&name, packed)).await?;
     Reply::no_content()
 }
 
 async fn download(admin: &Admin, request: Request) -> Result<Reply> {
     let node = request.query("node").unwrap_or(admin.node.name());
-    let bytes = data::file_of_node(admin, node, &archive_name(&request)?).await?.ok_or_else(not_found)?;
-    let is_key = request.is_api_key();
+    let mut file = data::file_of_node(admin, node, &archive_name(&request)?).await?.ok_or_else(not_found)?;
+    let (is_key, exports) = (request.is_api_key(), admin.transfer.exports.clone());
     let allowed =
-        admin.transfer.spawn(move |transfer| Ok((!is_key || transfer.lacks_accounts(&bytes)).then_some(bytes)));
-    let forbidden = || Error::forbidden("An API key can download only an archive that a key has exported");
-    Reply::bytes("application/octet-stream", allowed.await.map_err(refusal)?.ok_or_else(forbidden)?)
+        run_blocking(move || (!is_key || upload::lacks_accounts(&exports, &mut file)).then_some(file)).await?;
+    let file =
+        allowed.ok_or_else(|| Error::forbidden("An API key can download only an archive that a key has exported"))?;
+    Reply::file(large_body::send(file, Encoding::Raw, Default::default()).await?)
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Reply> {

@@ -26,8 +26,7 @@ mod prometheus;
 mod publish;
 mod queues;
 mod rebalance;
-pub(crate) mod restore;
-mod rules;
+pub(crate) mod rules;
 mod sections;
 mod subscriptions;
 

@@ -1,5 +1,11 @@
 //! Uploaded files in the form `multipart/form-data` (RFC 7578).
 
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+
+use management::transfer::spool::{CHUNK_BYTES, Source, Spool};
+
 /// A file of a form.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Upload<'a> {
@@ -30,6 +36,22 @@ pub(super) fn first_file<'a>(content_type: &str, body: &'a [u8]) -> Result<Uploa
         rest = further;
     }
     Err("the form has no file")
+}
+
+/// Returns the name of the file in a form of more than [`CHUNK_BYTES`], and a copy of it in `dir`. The other parts have to be in
+/// the two ends of the form. This blocks.
+pub(super) fn large_file(content_type: &str, mut form: &File, dir: &std::path::Path) -> io::Result<(String, Source)> {
+    let (mut ends, gap) = (vec![0; CHUNK_BYTES], form.metadata()?.len().saturating_sub(CHUNK_BYTES as u64));
+    let (head, tail) = ends.split_at_mut(CHUNK_BYTES / 2);
+    form.read_exact_at(head, 0).and_then(|()| form.read_exact_at(tail, head.len() as u64 + gap))?;
+    let Upload { name, bytes } = first_file(content_type, &ends).map_err(io::Error::other)?;
+    let start = bytes.as_ptr().addr() - ends.as_ptr().addr();
+    if !(start..start + bytes.len()).contains(&(CHUNK_BYTES / 2)) {
+        return Err(io::Error::other("the file must be the largest part of the form"));
+    }
+    io::Seek::seek(&mut form, io::SeekFrom::Start(start as u64))?;
+    let mut content = io::Read::take(form, bytes.len() as u64 + gap);
+    Ok((name, Spool::fill(dir, |out| io::copy(&mut content, out).map(drop))?))
 }
 
 /// Returns a parameter of a header, without its quotes.

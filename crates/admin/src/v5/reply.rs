@@ -8,12 +8,14 @@ use serde::Serialize;
 use super::error::{Error, Result};
 use crate::rest::{Listing, Page};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Reply {
     pub status: StatusCode,
     placeholder: Option<&'static str>,
     /// The content type and the bytes.
     body: Option<(&'static str, Vec<u8>)>,
+    /// A file that is read while it is sent, in place of `body`.
+    file: Option<Response>,
 }
 
 #[derive(Serialize)]
@@ -44,20 +46,17 @@ impl Reply {
 
     /// 200 without a body.
     pub fn empty() -> Result<Reply> {
-        Ok(Reply { status: StatusCode::OK, placeholder: None, body: None })
+        Ok(Reply { status: StatusCode::OK, ..Reply::default() })
     }
 
     /// 204.
     pub fn no_content() -> Result<Reply> {
-        Ok(Reply { status: StatusCode::NO_CONTENT, placeholder: None, body: None })
+        Ok(Reply { status: StatusCode::NO_CONTENT, ..Reply::default() })
     }
 
     pub fn json(status: StatusCode, body: &impl Serialize) -> Result<Reply> {
-        Ok(Reply {
-            status,
-            placeholder: None,
-            body: Some(("application/json", serde_json::to_vec(body).map_err(Error::internal)?)),
-        })
+        let body = Some(("application/json", serde_json::to_vec(body).map_err(Error::internal)?));
+        Ok(Reply { status, body, ..Reply::default() })
     }
 
     /// 200 with plain text.
@@ -67,7 +66,11 @@ impl Reply {
 
     /// 200 with the content of a file.
     pub fn bytes(content_type: &'static str, bytes: Vec<u8>) -> Result<Reply> {
-        Ok(Reply { status: StatusCode::OK, placeholder: None, body: Some((content_type, bytes)) })
+        Ok(Reply { body: Some((content_type, bytes)), ..Reply::default() })
+    }
+
+    pub fn file(file: Response) -> Result<Reply> {
+        Ok(Reply { file: Some(file), ..Reply::default() })
     }
 
     /// 200 with `{"data":[…],"meta":{"page","limit","count","hasnext"}}`.
@@ -112,7 +115,7 @@ impl IntoResponse for Reply {
             Some((content_type, bytes)) => {
                 (self.status, [(CONTENT_TYPE, content_type)], placeholder, bytes).into_response()
             }
-            None => self.status.into_response(),
+            None => self.file.unwrap_or_else(|| self.status.into_response()),
         }
     }
 }

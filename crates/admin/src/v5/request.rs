@@ -16,6 +16,7 @@ use super::error::{Error, Result};
 use super::multipart::{self, Upload};
 use crate::http::authentication::{Authenticator, Principal};
 use crate::http::connections::Peer;
+use crate::rest::large_body::LargeBody;
 use crate::rest::request::CONSENT_PARAMETER;
 use crate::rest::{Namespace, Page, Scope};
 
@@ -28,6 +29,8 @@ pub(crate) struct Request {
     pub(super) query: Vec<(String, String)>,
     pub(super) headers: HeaderMap,
     pub(super) body: Bytes,
+    /// An archive that has come in place of `body`.
+    pub(super) large_body: Option<LargeBody>,
     /// The account that sent the request. It has no name on an open route.
     pub caller: Principal,
     /// The names that the request can reach.
@@ -40,7 +43,16 @@ impl Request {
     /// Returns a request without query and body, by the same caller.
     pub(super) fn with_path(&self, path: HashMap<&'static str, String>) -> Request {
         let (caller, namespace, port) = (self.caller.clone(), self.namespace.clone(), self.port.clone());
-        Request { path, query: Vec::new(), headers: HeaderMap::new(), body: Bytes::new(), caller, namespace, port }
+        Request {
+            path,
+            query: Vec::new(),
+            headers: HeaderMap::new(),
+            body: Bytes::new(),
+            large_body: None,
+            caller,
+            namespace,
+            port,
+        }
     }
 
     /// A decoded parameter of the path. Empty if this path does not have it.

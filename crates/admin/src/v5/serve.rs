@@ -138,13 +138,17 @@ async fn respond(
     (route, path): Found,
     caller: Principal,
     port: Option<(Arc<Authenticator>, Peer)>,
-    http: HttpRequest,
+    mut http: HttpRequest,
 ) -> Response {
     let namespace = match tenancy::admit(&admin.node, caller.tenant.as_deref(), http.uri(), route.audience) {
         Ok(namespace) => namespace,
         Err(Denial { status: StatusCode::FORBIDDEN, message }) => return Error::forbidden(message).into_response(),
         Err(Denial { message, .. }) => return Error::bad_request(message).into_response(),
     };
+    if let Err((status, why)) = crate::rest::large_body::receive(admin, route.path, &mut http).await {
+        return Error::new(status, "BAD_REQUEST", why).into_response();
+    }
+    let large_body = http.extensions().get().cloned();
     let (parts, body) = http.into_parts();
     let Ok(Query(query)) = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri) else {
         return Error::bad_request("the query string cannot be read").into_response();
@@ -176,7 +180,7 @@ async fn respond(
     let has_details = route.access != Access::Open && !route.path.starts_with("publish");
     let details = has_details.then(|| Details::from_request_body(serde_json::from_slice(&body).ok()?)).flatten();
     let hides_constants = caller.role < Role::Administrator && management::concealing::is_needed_for(route.path);
-    let request = Request { path, query, headers: parts.headers, body, caller, namespace, port };
+    let request = Request { path, query, headers: parts.headers, body, large_body, caller, namespace, port };
     // The warning names listeners and settings of the platform.
     let stored = stored_change(admin, &parts.method, route.path, &request).filter(|_| request.caller.tenant.is_none());
     let open_acl =
@@ -212,7 +216,7 @@ fn stored_change(admin: &Admin, method: &Method, route: &str, request: &Request)
     }
 }
 
-/// Returns the maximum size of a body in bytes, and the time limit for receiving it. Administrators upload backups.
+/// Returns the maximum size of a body in bytes, and the time limit for receiving it. Administrators import users.
 fn body_limits(access: Access) -> (usize, Duration) {
     match access {
         Access::Administrator | Access::Accounts => (64 << 20, Duration::from_secs(60)),

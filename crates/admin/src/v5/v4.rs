@@ -60,7 +60,9 @@ impl Request {
             Answer::Json(json) => serde_json::from_slice(&json).map_err(Error::internal),
             Answer::Text(status, text) if !status.is_success() => Err(Error::bad_request(text)),
             Answer::Text(_, text) => Ok(text.into()),
-            Answer::Done | Answer::Archive(..) | Answer::Csv(..) | Answer::Lines(..) => Ok(Value::Null),
+            Answer::Done | Answer::Archive(..) | Answer::Csv(..) | Answer::Lines(..) | Answer::File(_) => {
+                Ok(Value::Null)
+            }
         }
     }
 }

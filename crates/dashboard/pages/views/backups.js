@@ -1,11 +1,10 @@
 /** Exports of the cluster's data: make, keep and import them. */
 
 import { useAnswer } from "../answer.js";
-import { may, request, segment } from "../api.js";
+import { may, request, segment, urlOf } from "../api.js";
 import { bytes, number } from "../format.js";
 import { html } from "../html.js";
 import { ask, change, note } from "../parts/dialog.js";
-import { base64Of, saveFile } from "../parts/download.js";
 import { nodeLink } from "../parts/names.js";
 import { Card, Meter, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
@@ -16,9 +15,6 @@ import { t } from "../words.js";
  * @typedef {{ filename: string, size: number, created_at: string, node: string }} File
  * @typedef {{ imported?: Record<string, number>, skipped?: Record<string, string[]> }} Imported
  */
-
-/** Bytes of the longest request that a node reads. */
-const BODY_MAX = 90_000_000;
 
 /** Names of skipped entries that are shown for each kind. */
 const NAMES_MAX = 20;
@@ -41,12 +37,7 @@ function Files() {
     if (!file) return;
     const { name } = file;
     const send = async () => {
-      const content = name.endsWith(".tar.gz") ? { file: await base64Of(file), encoding: "base64" } : { file: await file.text() };
-      const body = { filename: name, ...content };
-      // The node closes the connection at longer bodies, without an answer.
-      const isTooLarge = new Blob([JSON.stringify(body)]).size > BODY_MAX;
-      if (isTooLarge) throw new Error(t("The file is larger than 90 MB. Copy it to data/backup on the host of the node."));
-      await request("POST", "data/file", { body });
+      await request("POST", "data/file", { query: { raw: true, filename: name }, body: file });
       found.reload();
     };
     // The same file can be chosen again.
@@ -88,7 +79,7 @@ function Files() {
           ${
             one.node === own &&
             html`
-              <button onClick=${() => change(download(one.filename), t("{name} is downloaded.", { name: one.filename }))}>${t("Download")}</button>
+              <a class="button" href=${urlOf(`data/file/${segment(one.filename)}`, { raw: true })} download=${one.filename}>${t("Download")}</a>
               <button class="danger" onClick=${() => remove(one)}>${t("Delete")}</button>
             `
           }
@@ -191,21 +182,9 @@ function Result({ of: { imported = {}, skipped = {} } }) {
 
 /** The running export or import of this node. */
 function Progress() {
-  const { job, done = 0, total = 0 } = useAnswer("data/progress", {}, { every: 1000 }).data ?? {};
+  const { job, is_checking: isChecking, done = 0, total = 0 } = useAnswer("data/progress", {}, { every: 1000 }).data ?? {};
   if (!job) return null;
-  const text = t("{done} of {total} entries", { done: number(done), total: number(total) });
+  const counts = { done: number(done), total: number(total) };
+  const text = isChecking ? t("{done} of {total} entries are checked", counts) : t("{done} of {total} entries", counts);
   return html`<p role="status">${text} <${Meter} value=${done} limit=${total} label=${text} /></p>`;
-}
-
-/** Saves a file of this node. @param {string} filename */
-async function download(filename) {
-  const answer = await request("GET", `data/file/${segment(filename)}`, { hasCode: false });
-  const { file = "", encoding } = /** @type {{ file?: string, encoding?: string }} */ (answer);
-  if (encoding)
-    saveFile(
-      filename,
-      "application/gzip",
-      Uint8Array.from(atob(file), (char) => char.charCodeAt(0)),
-    );
-  else saveFile(filename, "application/json", file);
 }

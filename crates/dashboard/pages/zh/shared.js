@@ -17,8 +17,6 @@ export const shared = {
   "The name of the file has to end in .json.": "文件名必须以 .json 结尾。",
   "The file is damaged: it is not JSON.": "文件已损坏：不是 JSON 格式。",
   "Another backup or import is running. Try again later.": "正在进行其他备份或导入，请稍后重试。",
-  "The file is too large for the browser. It is in data/backup on the host of the node.":
-    "文件过大，无法在浏览器中下载。它位于节点主机的 data/backup 目录。",
   "The import stopped. The log of the node says why. A part may be imported.": "导入中断，可能已导入部分数据。原因见节点日志。",
   "The file is of a version that this node does not read.": "该节点不支持此文件的版本。",
   "The node could not do it. Its log says why.": "节点执行失败，原因见节点日志。",

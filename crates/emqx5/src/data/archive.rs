@@ -1,7 +1,8 @@
 //! The backup archives, `NAME.tar.gz`: those of EMQX 5, and our own, which have an export in place of its tables.
 //!
-//! An archive comes from outside. It is read in memory and within limits, and none of its names becomes a path.
+//! An archive comes from outside. A backup of EMQX 5 is read in memory and within limits, and none of its names becomes a path.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::path::{Component, Path};
@@ -22,7 +23,7 @@ use crate::tree::{Tree, Value};
 
 pub const ENDING: &str = ".tar.gz";
 
-/// Maximum size of all members, in bytes.
+/// Maximum size of all members but our own export, in bytes.
 const UNPACKED_BYTES_MAX: u64 = 512 << 20;
 const MEMBERS_MAX: usize = 1_000;
 /// Maximum size of a member in HOCON. Its tree takes many times as much memory.
@@ -38,8 +39,8 @@ const OWN_EDITION: &str = "flockmq";
 
 pub enum Archive {
     Backup(Backup),
-    /// The text of an export in our own form.
-    Own(String),
+    /// An export in our own form.
+    Own,
 }
 
 /// A backup of EMQX 5.
@@ -56,11 +57,13 @@ pub fn is_archive(bytes: &[u8]) -> bool {
 }
 
 impl Archive {
+    /// Reads an archive. An export in our own form may have any size, and is copied to `export`.
+    ///
     /// # Errors
     /// The member and the cause.
-    pub fn read(bytes: &[u8]) -> Result<Archive, String> {
-        let mut members =
-            unpack(bytes, UNPACKED_BYTES_MAX).map_err(|error| format!("the archive cannot be read: {error}"))?;
+    pub fn read(packed: &mut dyn Read, export: &mut dyn Write) -> Result<Archive, String> {
+        let mut members = unpack(packed, UNPACKED_BYTES_MAX, export)
+            .map_err(|error| format!("the archive cannot be read: {error}"))?;
         let mut parse = |name: &str| match members.remove(name) {
             Some(text) if text.len() > HOCON_BYTES_MAX => {
                 Err(format!("{name} has more than {} MB", HOCON_BYTES_MAX >> 20))
@@ -74,8 +77,10 @@ impl Archive {
             roots.retain(|name, _| !["dashboard", "api_key", "cluster", "node"].contains(&name));
         }
         if meta["edition"] == OWN_EDITION {
-            let text = members.remove(OWN_EXPORT).and_then(|bytes| String::from_utf8(bytes).ok());
-            return text.map(Archive::Own).ok_or_else(|| format!("the archive has no readable {OWN_EXPORT}"));
+            return members
+                .get(OWN_EXPORT)
+                .map(|_| Archive::Own)
+                .ok_or_else(|| format!("the archive has no readable {OWN_EXPORT}"));
         }
         let version = meta["version"].as_str().map_or_else(|| meta["version"].to_string(), str::to_owned);
         let minor = version.strip_prefix("5.").and_then(|rest| rest.split('.').next()?.parse::<u32>().ok());
@@ -87,13 +92,18 @@ impl Archive {
         Ok(Archive::Backup(Backup { configuration, tables: tables.collect() }))
     }
 
-    /// Writes an export as an archive. `name` is that of its file, and `at` its time in seconds since 1970.
+    /// Writes an export of `size` bytes as an archive. `name` is that of its file, and `at` its time in seconds since 1970.
     ///
     /// # Errors
     /// `out` fails.
-    pub fn write_own<W: Write>(out: W, name: &str, at: u64, export: &[u8]) -> io::Result<W> {
+    pub fn write_own<W: Write>(out: W, name: &str, at: u64, size: u64, export: &mut dyn Read) -> io::Result<W> {
         let meta = format!("edition = {OWN_EDITION}\nversion = \"5.8.9\"\n");
-        pack(out, name.trim_end_matches(ENDING), at, &[(META, meta.as_bytes()), (OWN_EXPORT, export)])
+        pack(
+            out,
+            name.trim_end_matches(ENDING),
+            at,
+            [(META, meta.len() as u64, &mut meta.as_bytes() as &mut dyn Read), (OWN_EXPORT, size, export)],
+        )
     }
 }
 
@@ -161,20 +171,37 @@ fn read_table(
     }
 }
 
-/// Returns the files of an archive, by their paths below its one folder.
-pub(super) fn unpack(bytes: &[u8], bytes_max: u64) -> io::Result<BTreeMap<String, Vec<u8>>> {
-    let mut archive = tar::Archive::new(GzDecoder::new(bytes).take(bytes_max));
-    let members = read_members(&mut archive);
+/// A reader that ends after a number of bytes. Unlike that of [`Read::take`], the number can be raised while it is read.
+struct Limited<'a, R>(R, &'a Cell<u64>);
+
+impl<R: Read> Read for Limited<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.0.by_ref().take(self.1.get()).read(buffer)?;
+        self.1.set(self.1.get() - count as u64);
+        Ok(count)
+    }
+}
+
+type Members = BTreeMap<String, Vec<u8>>;
+
+/// Returns the files of an archive, by their paths below its one folder. The content of [`OWN_EXPORT`] goes to `export`.
+pub(super) fn unpack(packed: &mut dyn Read, bytes_max: u64, export: &mut dyn Write) -> io::Result<Members> {
+    let bytes_left = Cell::new(bytes_max);
+    let mut archive = tar::Archive::new(Limited(GzDecoder::new(packed), &bytes_left));
+    let members = read_members(&mut archive, &bytes_left, export);
     // The checksum follows the data, so the rest has to be read too.
-    let mut rest = archive.into_inner();
-    let end = io::copy(&mut rest, &mut io::sink());
-    if rest.limit() == 0 {
+    let end = io::copy(&mut archive.into_inner(), &mut io::sink());
+    if bytes_left.get() == 0 {
         return Err(io::Error::other(format!("it unpacks to more than {} MB", bytes_max >> 20)));
     }
     end.and(members)
 }
 
-fn read_members(archive: &mut tar::Archive<impl Read>) -> io::Result<BTreeMap<String, Vec<u8>>> {
+fn read_members(
+    archive: &mut tar::Archive<impl Read>,
+    bytes_left: &Cell<u64>,
+    export: &mut dyn Write,
+) -> io::Result<Members> {
     let (mut members, mut folder) = (BTreeMap::new(), None);
     for (number, entry) in archive.entries()?.enumerate() {
         let mut entry = entry?;
@@ -199,25 +226,37 @@ fn read_members(archive: &mut tar::Archive<impl Read>) -> io::Result<BTreeMap<St
         if parts.len() < 2 || *folder.get_or_insert_with(|| parts[0].to_string()) != parts[0] {
             return refused("is outside the one folder of a backup");
         }
-        let mut content = Vec::new();
-        if entry.read_to_end(&mut content)? as u64 != entry.size() {
+        let (name, mut content) = (parts[1..].join("/"), Vec::new());
+        let size = entry.size();
+        let copied = if name == OWN_EXPORT {
+            bytes_left.set(bytes_left.get().saturating_add(size));
+            io::copy(&mut entry, export)?
+        } else {
+            io::copy(&mut entry, &mut content)?
+        };
+        if copied != size {
             return refused("is cut off");
         }
-        if members.insert(parts[1..].join("/"), content).is_some() {
+        if members.insert(name, content).is_some() {
             return refused("is there twice");
         }
     }
     Ok(members)
 }
 
-pub(super) fn pack<W: Write>(out: W, folder: &str, at: u64, members: &[(&str, &[u8])]) -> io::Result<W> {
+pub(super) fn pack<'a, W: Write>(
+    out: W,
+    folder: &str,
+    at: u64,
+    members: impl IntoIterator<Item = (&'a str, u64, impl Read)>,
+) -> io::Result<W> {
     let mut archive = tar::Builder::new(GzEncoder::new(out, Compression::fast()));
-    for (name, content) in members {
+    for (name, size, content) in members {
         let mut header = tar::Header::new_gnu();
-        header.set_size(content.len() as u64);
+        header.set_size(size);
         header.set_mode(0o600);
         header.set_mtime(at);
-        archive.append_data(&mut header, format!("{folder}/{name}"), *content)?;
+        archive.append_data(&mut header, format!("{folder}/{name}"), content)?;
     }
     archive.into_inner()?.finish()
 }

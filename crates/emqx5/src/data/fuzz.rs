@@ -11,8 +11,8 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use harness::fuzz;
 
-use super::archive::{Archive, pack, unpack};
-use super::tests::{BACKUP, NOW, settings};
+use super::archive::{Archive, unpack};
+use super::tests::{BACKUP, NOW, pack, read_archive, settings};
 
 /// The tags of terms, and bytes with a meaning in paths and HOCON.
 const SPECIAL: &[u8] = b"\0\x01\x02abhijklmntw\x83\xff./{}\"";
@@ -21,7 +21,8 @@ const SPECIAL: &[u8] = b"\0\x01\x02abhijklmntw\x83\xff./{}\"";
 #[test]
 fn backups() {
     let root = tempfile::tempdir().unwrap();
-    let (settings, members) = (settings(root.path()), Vec::from_iter(unpack(BACKUP, u64::MAX).unwrap()));
+    let (settings, members) =
+        (settings(root.path()), Vec::from_iter(unpack(&mut &*BACKUP, u64::MAX, &mut Vec::new()).unwrap()));
     let mut plain = Vec::new();
     GzDecoder::new(BACKUP).read_to_end(&mut plain).unwrap();
     fuzz("backups", 1_000, |random| {
@@ -29,7 +30,7 @@ fn backups() {
         let archive = match members.get(random.below(members.len() + 2)) {
             Some((name, content)) => {
                 let changed = random.bytes(std::slice::from_ref(content), SPECIAL);
-                pack(Vec::new(), "b", 1, &[("META.hocon", b"version = \"5.8.9\""), (name, &changed)]).unwrap()
+                pack(&[("META.hocon", b"version = \"5.8.9\""), (name, &changed)])
             }
             None => {
                 let mut packed = GzEncoder::new(Vec::new(), Compression::none());
@@ -37,7 +38,7 @@ fn backups() {
                 packed.finish().unwrap()
             }
         };
-        if let Ok(Archive::Backup(backup)) = Archive::read(&archive) {
+        if let Ok(Archive::Backup(backup)) = read_archive(&archive) {
             let _ = (backup.read_tables(&settings, NOW), backup.with_certificate_paths(&|_| String::new()));
         }
     });

@@ -9,13 +9,21 @@ use config::{Environment, Settings};
 use emqx4::ImportedData;
 use mqtt::Epoch;
 
-use super::archive::{Archive, pack, unpack};
+use super::archive::{Archive, unpack};
 use super::files::{self, Placed};
 use super::*;
 
 pub(super) const BACKUP: &[u8] = include_bytes!("../../../../tests/it/emqx5/installations/backup.tar.gz");
 /// A minute after that backup.
 pub(super) const NOW: Epoch = Epoch(1_798_515_800_000);
+
+pub(super) fn pack(members: &[(&str, &[u8])]) -> Vec<u8> {
+    archive::pack(Vec::new(), "b", 1, members.iter().map(|(name, bytes)| (*name, bytes.len() as u64, *bytes))).unwrap()
+}
+
+pub(super) fn read_archive(mut bytes: &[u8]) -> Result<Archive, String> {
+    Archive::read(&mut bytes, &mut std::io::sink())
+}
 
 const CHAINS: &str = r#"
 node { cookie = c, data_dir = data }
@@ -96,7 +104,7 @@ fn rules(lists: &Lists, kind: Kind, name: &str) -> Vec<String> {
 #[test]
 fn the_backup_of_a_real_node_is_read_whole() {
     let root = tempfile::tempdir().unwrap();
-    let Ok(Archive::Backup(backup)) = Archive::read(BACKUP) else { panic!("it is a backup") };
+    let Ok(Archive::Backup(backup)) = read_archive(BACKUP) else { panic!("it is a backup") };
     let data = backup.read_tables(&settings(root.path()), NOW).unwrap();
     let lists = lists(&data);
     for (name, password) in [("pump-7", "secret"), ("root", "root-secret"), ("a/b ü", "other-secret")] {
@@ -211,7 +219,6 @@ fn of_several_databases_that_of_the_node_counts_or_else_the_one_that_ran_last() 
 fn a_bad_archive_is_refused_with_its_member_and_the_cause() {
     let root = tempfile::tempdir().unwrap();
     let meta: (&str, &[u8]) = ("META.hocon", b"edition = ce, version = \"5.3.2\"");
-    let packed = |members: &[(&str, &[u8])]| pack(Vec::new(), "b", 1, members).unwrap();
     let raw = |path: &str, kind| {
         let mut header = tar::Header::new_gnu();
         header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
@@ -231,26 +238,29 @@ fn a_bad_archive_is_refused_with_its_member_and_the_cause() {
         (raw("/etc/x", tar::EntryType::Regular), "leads out"),
         (raw("b/cluster.hocon", tar::EntryType::Symlink), "is a link"),
         (raw("x", tar::EntryType::Regular), "is outside the one folder"),
-        (packed(&[meta, meta]), "is there twice"),
-        (packed(&[]), "it lacks META.hocon"),
-        (packed(&[("META.hocon", b"version = \"6.0.0\"")]), "of version 6.0.0"),
-        (packed(&[meta, ("cluster.hocon", b"a = 1\nb = ]")]), "cluster.hocon line 2"),
-        (packed(&[meta, ("cluster.hocon", b"include \"etc/emqx.conf\"")]), "cluster.hocon line 1"),
+        (pack(&[meta, meta]), "is there twice"),
+        (pack(&[]), "it lacks META.hocon"),
+        (pack(&[("META.hocon", b"version = \"6.0.0\"")]), "of version 6.0.0"),
+        (pack(&[meta, ("cluster.hocon", b"a = 1\nb = ]")]), "cluster.hocon line 2"),
+        (pack(&[meta, ("cluster.hocon", b"include \"etc/emqx.conf\"")]), "cluster.hocon line 1"),
         (
-            packed(&[meta, ("mnesia/emqx_acl", &[log(1, ""), vec![7]].concat())]),
+            pack(&[meta, ("mnesia/emqx_acl", &[log(1, ""), vec![7]].concat())]),
             "mnesia/emqx_acl: it has 1 damaged bytes",
         ),
     ] {
-        let refusal = Archive::read(&bytes).and_then(|archive| match archive {
+        let refusal = read_archive(&bytes).and_then(|archive| match archive {
             Archive::Backup(backup) => backup.read_tables(&settings(root.path()), NOW).map(drop),
-            Archive::Own(_) => Ok(()),
+            Archive::Own => Ok(()),
         });
         assert!(refusal.as_ref().is_err_and(|why| why.contains(cause)), "{cause}: {refusal:?}");
     }
-    let large = packed(&[("zeros", &vec![0; 2 << 20])]);
-    assert_eq!(unpack(&large, 1 << 20).unwrap_err().to_string(), "it unpacks to more than 1 MB");
-    let own = Archive::write_own(Vec::new(), "a.tar.gz", 1, b"{}").unwrap();
-    assert!(matches!(Archive::read(&own), Ok(Archive::Own(text)) if text == "{}"));
+    let large = pack(&[("zeros", &vec![0; 2 << 20])]);
+    let refusal = unpack(&mut &large[..], 1 << 20, &mut Vec::new()).unwrap_err();
+    assert_eq!(refusal.to_string(), "it unpacks to more than 1 MB");
+    let own = Archive::write_own(Vec::new(), "a.tar.gz", 1, 2 << 20, &mut &vec![b' '; 2 << 20][..]).unwrap();
+    assert!(matches!(read_archive(&own), Ok(Archive::Own)));
+    let mut export = Vec::new();
+    assert!(unpack(&mut &own[..], 1 << 20, &mut export).is_ok() && export.len() == 2 << 20, "our export has no limit");
 }
 
 #[test]

@@ -20,13 +20,17 @@ pub fn rows(snapshot: &RecordSnapshot, tenant: Option<&str>) -> BTreeMap<String,
 }
 
 /// Adds the records of those that the cluster lacks. An older limit could delete messages, so the others stay as they are. This blocks.
-pub fn add_records(node: &Arc<Node>, data: &mut ImportedData) -> Result<(), String> {
-    let (mut all, rows, tenants) = (declarations(node), std::mem::take(&mut data.declared), data.tenants());
+pub fn add_records(
+    node: &Arc<Node>,
+    own: &mut crate::transfer::reader::OwnSections,
+    data: &mut ImportedData,
+) -> Result<(), String> {
+    let (mut all, rows, tenants) = (declarations(node), std::mem::take(&mut own.streams), &own.tenants);
     let overview = (!rows.is_empty()).then(|| Handle::current().block_on(Overview::take(&NodeLog(node.clone()))));
     for (id, row) in rows {
         let entry = serde_json::from_value::<Entry>(row).map_err(|why| format!("the {id}: {why}"))?;
         let new = entry.to_declaration().map_err(|(_, why)| format!("the {id}: {why}"))?;
-        if new.id()[1..] != id || mqtt::tenant::of(&new.name).is_some_and(|name| !tenants.contains(name)) {
+        if new.id()[1..] != id || mqtt::tenant::of(&new.name).is_some_and(|name| !tenants.contains_key(name)) {
             return Err(format!("the {id} has another name, or the file lacks its tenant"));
         } else if let Some(old) = all.iter().find(|old| old.id() == new.id()) {
             if (&old.filter, old.terms) != (&new.filter, new.terms) {

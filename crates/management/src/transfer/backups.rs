@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use config::Backups;
 use node::AlarmHandle;
-use platform::Clock;
 use serde_json::json;
 
-use super::{Failure, Transfer};
+use super::exports::now_secs;
+use super::{Transfer, failed};
+use crate::Refusal;
+use crate::refusal::run_blocking;
 
 /// Time until a failed backup is repeated, unless the next one is due earlier.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
@@ -20,12 +22,13 @@ pub async fn run_backup_schedule(schedule: Option<Backups>, transfer: Transfer, 
     let mut pause = time_until_next_backup(interval, &transfer);
     loop {
         tokio::time::sleep(pause).await;
-        pause = match transfer.spawn(move |transfer| transfer.back_up(keep)).await {
+        let job = transfer.wait_for_turn("export").await;
+        pause = match run_blocking(move || job.back_up(keep).map_err(failed)).await.flatten() {
             Ok(()) => {
                 alarms.deactivate(ALARM);
                 interval
             }
-            Err(Failure { message, .. }) => {
+            Err(Refusal { message, .. }) => {
                 let text = format!("The backup of the data has failed: {message}");
                 alarms.activate(ALARM, json!({ "reason": message }), text);
                 interval.min(RETRY_AFTER)
@@ -37,6 +40,6 @@ pub async fn run_backup_schedule(schedule: Option<Backups>, transfer: Transfer, 
 /// Returns the time until the next backup is due.
 fn time_until_next_backup(interval: Duration, transfer: &Transfer) -> Duration {
     let Some(last) = transfer.exports.backups().pop() else { return Duration::ZERO };
-    let since = Duration::from_secs((Clock::epoch().0 / 1_000).saturating_sub(last.written_at));
+    let since = Duration::from_secs(now_secs().saturating_sub(last.written_at));
     interval.saturating_sub(since)
 }

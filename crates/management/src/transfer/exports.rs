@@ -1,6 +1,6 @@
 //! The export files: in the subdirectory `backup` of the data directory and, as in EMQ X 4.0, in the data directory itself.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::PathBuf;
@@ -19,7 +19,8 @@ const UNFINISHED: &str = ".unfinished";
 /// The export files of this node.
 #[derive(Debug, Clone)]
 pub struct Exports {
-    data_dir: PathBuf,
+    /// Temporary files go there too.
+    pub data_dir: PathBuf,
     /// True if archives count as exports too.
     pub has_archives: bool,
 }
@@ -83,7 +84,7 @@ impl Exports {
         &self,
         name: &str,
         at: u64,
-        write: impl FnOnce(BufWriter<File>) -> io::Result<BufWriter<File>>,
+        write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> io::Result<Export> {
         let dir = self.backup_dir();
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
@@ -91,7 +92,8 @@ impl Exports {
         // A process that was killed may have left a temporary file.
         let _ = fs::remove_file(&unfinished);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
-        let written = write(BufWriter::new(file)).and_then(|mut out| {
+        let mut out = BufWriter::with_capacity(64 << 10, file);
+        let written = write(&mut out).and_then(|()| {
             out.flush()?;
             let file = out.get_ref();
             file.set_modified(UNIX_EPOCH + Duration::from_secs(at))?;
@@ -134,6 +136,10 @@ impl Exports {
     }
 }
 
+pub(super) fn now_secs() -> u64 {
+    platform::Clock::epoch().0 / 1_000
+}
+
 /// Returns the file name of an archive, such as `emqx-export-2020-03-24-18-31-21.007.tar.gz`. `at` is in milliseconds.
 pub fn archive_name(at: u64) -> String {
     format!("emqx-export-{}.{:03}{}", local_time(at).replace([' ', ':'], "-"), at % 1_000, archive::ENDING)
@@ -152,7 +158,7 @@ mod tests {
     use super::*;
 
     fn put(exports: &Exports, name: &str, at: u64, text: &str) -> io::Result<Export> {
-        exports.create(name, at, |mut out| out.write_all(text.as_bytes()).map(|()| out))
+        exports.create(name, at, |out| out.write_all(text.as_bytes()))
     }
 
     #[test]
@@ -167,7 +173,7 @@ mod tests {
         assert_eq!(mode & 0o777, 0o600);
         assert_eq!(exports.new_name(at).1, at + 1, "the second export of a second gets a name of its own");
 
-        let failed = exports.create("half.json", 1, |mut out| {
+        let failed = exports.create("half.json", 1, |out| {
             out.write_all(b"{")?;
             Err(io::ErrorKind::StorageFull.into())
         });

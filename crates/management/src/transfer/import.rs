@@ -1,44 +1,62 @@
-//! Reads the source of an import, and writes its records and retained messages.
+//! Imports a file in two passes: the first checks all of it, and the second writes it in batches. Entries that exist are
+//! overwritten, and none are deleted.
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use auth::Latch;
 use auth::passwords::LegacyHash;
-use config::text_file;
+use config::{ReloadSection, Settings};
 use emqx4::{ExportError, ImportedData, Record};
-use emqx5::data::archive::{self, Archive, Backup};
-use mqtt::Message;
+use emqx5::Trust;
+use emqx5::data::archive::{Archive, Backup};
+use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{Accounts, BATCH, Failure, TenantChoice, Transfer};
+use super::entries::Entries;
+use super::json_file::BATCH;
+use super::reader::{ExportReader, OwnSections};
+use super::setting_files::path_of;
+use super::spool::Source;
+use super::tenants::{self, Selection};
+use super::{Accounts, Job, Progress, TenantChoice, import_failed, refusal, upload};
+use crate::manifest::owners::Owners;
+use crate::plugins::handle::ApplyMode;
+use crate::refusal::run_blocking;
+use crate::rule_engine::backlog::{self, AtRisk};
 use crate::rule_engine::import::RuleImport;
+use crate::settings::changes::{self, edit_settings};
+use crate::settings::edits::EditRequest;
 use crate::settings::history::lenient_identity_check;
-
-/// Maximum size of an imported file without its retained messages, in bytes. The parsed JSON takes several times as much memory.
-const IMPORT_BYTES_MAX: u64 = 256 << 20;
+use crate::settings::report::{Faults, fault_lines};
+use crate::{Admin, Refusal, Requester, Result};
 
 /// Maximum number of skipped entries of one kind that an answer names.
 const NAMES_MAX: usize = 1_000;
 
-/// The input of an import: parsed JSON, a text, an archive, or a file.
-#[derive(Debug, Clone, PartialEq)]
+const RETAINED: &str = "retained messages";
+
+/// An export, the saved answer of a download, or an archive.
 pub enum ImportSource {
-    Json(Value),
-    /// The content of a file.
-    Text(String),
-    Archive(Vec<u8>),
+    Content(Source),
     File {
         filename: String,
         /// A path on the host, used if no export has the name `filename`. Only requests on the Unix socket may set it.
         path: Option<PathBuf>,
-        /// Top-level JSON fields that override those in the file.
-        env: Map<String, Value>,
     },
+}
+
+pub struct ImportRequest {
+    pub source: ImportSource,
+    /// Top-level JSON fields that override those in the file.
+    pub env: Map<String, Value>,
+    pub tenants: TenantChoice,
+    pub requester: Requester,
 }
 
 /// `POST /data/import`.
@@ -48,209 +66,359 @@ pub struct Imported {
     pub imported: BTreeMap<String, u64>,
     /// Names of the entries that were not imported, by their kind.
     pub skipped: BTreeMap<String, Vec<String>>,
+    /// The numbers of the skipped entries beyond [`NAMES_MAX`].
+    #[serde(skip)]
+    unnamed: BTreeMap<String, usize>,
 }
 
-/// The content of a source.
-pub enum ImportContent {
-    Export(Box<ImportedData>),
-    Backup(Backup),
-}
+impl Imported {
+    pub(super) fn count(&mut self, kind: &str, count: usize) {
+        if !kind.is_empty() && count > 0 {
+            *self.imported.entry(kind.to_owned()).or_default() += count as u64;
+        }
+    }
 
-/// The result of [`Transfer::import`].
-pub enum ImportStep {
-    /// The source has no settings, and its records are written.
-    Stored(Imported),
-    /// Nothing is written yet: the settings protect the data, so they have to be checked first.
-    Read(Box<ImportContent>),
-}
+    /// Lists an entry that its writer has refused.
+    pub(super) fn refused(&mut self, kind: &str, name: &str, why: &Refusal) {
+        self.skip(kind, [format!("{name} ({})", why.message)]);
+    }
 
-impl Transfer {
-    /// Begins an import into the cluster: entries that exist are overwritten, and none are deleted. Nothing is written unless the
-    /// source can be read.
-    pub fn import(
-        &self,
-        source: ImportSource,
-        accounts: Accounts,
-        choice: &TenantChoice,
-    ) -> Result<ImportStep, Failure> {
-        self.run_exclusively("import", || match choice.apply(&self.node, self.read_import_source(source)?)? {
-            ImportContent::Export(data) if data.settings.is_empty() && data.setting_files.is_empty() => {
-                self.write_data(*data, accounts).map(ImportStep::Stored)
+    pub fn skip(&mut self, kind: &str, names: impl IntoIterator<Item = String>) {
+        for name in names {
+            let named = self.skipped.entry(kind.to_owned()).or_default();
+            if named.len() < NAMES_MAX {
+                named.push(name);
+                continue;
             }
-            content => Ok(ImportStep::Read(Box::new(content))),
-        })
+            let more = self.unnamed.entry(kind.to_owned()).or_default();
+            *more += 1;
+            named.splice(NAMES_MAX.., [format!("and {more} more")]);
+        }
+    }
+}
+
+impl From<ExportError> for Refusal {
+    fn from(error: ExportError) -> Refusal {
+        match error {
+            ExportError::Version(version) => refusal("unsupported_version", format!("\"{version}\"")),
+            ExportError::Invalid(why) => import_failed(why),
+            ExportError::Field(why) => refusal("bad_parameter", why),
+        }
+    }
+}
+
+/// An import that has written nothing yet.
+pub struct Import {
+    /// The configuration of a backup of EMQX 5. The caller loads its rules and connectors.
+    pub document: Option<Value>,
+    job: Job,
+    requester: Requester,
+    /// The short sections of an export.
+    data: ImportedData,
+    own: OwnSections,
+    /// The long lists of an export.
+    reader: Option<ExportReader>,
+    /// The tables of a backup of EMQX 5. Their conversion needs the new settings.
+    backup: Option<Backup>,
+    /// The texts of the files that the settings name.
+    files: Vec<String>,
+    selection: Selection,
+    accounts: Entries,
+    /// The buffers that the imported rules could harm.
+    at_risk: Vec<AtRisk>,
+    done: Imported,
+}
+
+impl Import {
+    /// Opens the source, and reads its short sections.
+    pub async fn open(admin: &Admin, request: ImportRequest) -> Result<Import> {
+        let ImportRequest { source, env, tenants, requester } = request;
+        let (job, (data, own, files, selection, accounts, at_risk, done)) =
+            (admin.transfer.begin("import").await?, Default::default());
+        let import = Import {
+            document: None,
+            job,
+            requester,
+            data,
+            own,
+            reader: None,
+            backup: None,
+            files,
+            selection,
+            accounts,
+            at_risk,
+            done,
+        };
+        import.step(move |import| import.read(source, env, &tenants)).await
     }
 
-    /// Writes the data of [`ImportStep::Read`], without its settings.
-    pub fn finish_import(&self, data: ImportedData, accounts: Accounts) -> Result<Imported, Failure> {
-        self.run_exclusively("import", || self.write_data(data, accounts))
-    }
-
-    /// True if an archive of this node's making has no accounts.
-    pub fn lacks_accounts(&self, bytes: &[u8]) -> bool {
-        matches!(self.read_archive_content(bytes), Ok(ImportContent::Export(data))
-            if data.accounts.is_empty()
-                && !data.more_records.iter().any(Record::is_account)
-                && data.settings.keys().all(|key| Accounts::Excluded.allows_setting(key)))
-    }
-
-    fn write_data(&self, mut data: ImportedData, accounts: Accounts) -> Result<Imported, Failure> {
-        super::tenants::check_import(&self.node, &data).map_err(Failure::import)?;
-        super::tenants::keep_states(&self.node, &mut data);
-        super::tenants::add_tombstones(&self.node, &mut data);
-        let settings = self.node.settings();
-        RuleImport::new(&settings, &settings.node.data_dir).with_stored_definitions(&self.node).convert(&mut data);
-        if let Some(text) = data.acl_file.take() {
-            let record = node::acl_file::record(&text);
-            let (key, value) =
-                record.map_err(|faults| Failure::import(format!("the ACL file: {}", faults.join("; "))))?;
-            data.more_records.push(Record { kind: "ACL file", key, value: value.unwrap_or_default(), written_at: 0 });
+    /// Checks all of the source, and then writes it. Returns when all running nodes use the imported settings.
+    pub async fn run(mut self, admin: &Admin) -> Result<Imported> {
+        let edits = self.take_settings()?;
+        self = self.step(Import::check).await?;
+        // The files have no effect until a setting names them, but the check of the settings reads them.
+        crate::cluster_files::store(admin, &self.files).await.map_err(nothing_imported)?;
+        let requester = Requester { owns_node: true, ..self.requester.clone() };
+        let (count, values) = (edits.set.len(), edits.set.clone());
+        let mut losses = backlog::losses(admin, &self.at_risk).await?;
+        if count > 0 {
+            let checked = edit_settings(admin, edits.clone(), requester.clone(), ApplyMode::DryRun).await;
+            losses.0.extend(changes::losses(admin, &checked.map_err(refusal_of_faults)?).await?.0);
         }
-        let (rows, tenants) = (std::mem::take(&mut data.schemas), data.tenants());
-        let schemas = crate::schemas::export::records(&self.node, rows, &tenants, &data.rule_records);
-        data.more_records.extend(schemas.map_err(Failure::import)?);
-        crate::streams::export::add_records(&self.node, &mut data).map_err(Failure::import)?;
-        let owners = crate::manifest::owners::Owners::of_node(&self.node);
-        let sets = data.applied_sets.iter().filter_map(|(id, keys)| owners.merged_with(id, keys));
-        data.more_records.extend(sets.map(|(key, value)| Record { kind: "", key, value, written_at: 0 }));
-        if data.is_of_old_installation {
-            let change = lenient_identity_check(&settings);
-            data.more_records.extend(change.map(|(key, value)| Record { kind: "", key, value, written_at: 0 }));
+        losses.allow(requester.consent)?;
+        // Users and ACL rules come before the settings, so that a new source never runs without them.
+        self = self.step(move |import| import.write_records(values)).await?;
+        std::mem::take(&mut self.accounts).write_accounts(&admin.accounts, &mut self.done).await;
+        let applied =
+            if count > 0 { edit_settings(admin, edits, requester, ApplyMode::Apply).await.err() } else { None };
+        // Messages come after the settings, which may raise the limits of the retainer.
+        let Import { mut done, .. } = self.step(Import::write_messages).await?;
+        if ["rules", "resources"].iter().any(|kind| done.imported.contains_key(*kind)) {
+            // The error is ignored: the query fails only while this node stops, and the imported records are already on disk.
+            let _ = crate::rule_engine::rollout::apply_on_all_nodes(admin).await;
         }
-        self.add_to_progress_total(data.count() + data.retained.len());
-        let mut done = Imported::default();
-        let has_accounts = !data.accounts.is_empty() || data.more_records.iter().any(Record::is_account);
-        if accounts == Accounts::Excluded && has_accounts {
-            data.accounts.clear();
-            data.more_records.retain(|record| !record.is_account());
-            data.others.entry("accounts".to_owned()).or_default().insert("an API key cannot import them".to_owned());
+        if let Some(faults) = applied {
+            let why = fault_lines(&faults).join("; ");
+            return Err(import_failed(format!("the data is imported, but not the settings: {why}")));
         }
-        // An interrupted import must leave nothing open.
-        let latches = data.latches.iter().filter_map(|name| Latch::parse(name));
-        self.write_records(latches.map(|latch| Record::new("", latch.key(), json!({}))), &mut done)?;
-        self.write_records(data.records(LegacyHash::from_settings(&settings)), &mut done)?;
-        let ImportedData { retained, others, invalid, .. } = data;
-        let refused = self.import_retained(retained, &mut done)?;
-        done.skipped = others.into_iter().map(|(kind, names)| (kind, names.into_iter().collect())).collect();
-        done.skipped.insert("retained messages".to_owned(), refused);
-        done.skipped.insert("entries that are not valid".to_owned(), invalid);
-        done.skipped.retain(|_, names| !names.is_empty());
-        done.skipped.values_mut().for_each(truncate_names);
+        done.count("settings", count);
         Ok(done)
     }
 
-    fn write_records(&self, records: impl Iterator<Item = Record>, done: &mut Imported) -> Result<(), Failure> {
-        let mut records = records.peekable();
-        while records.peek().is_some() {
-            let batch: Vec<_> = records.by_ref().take(BATCH).collect();
-            let counted = batch.iter().filter(|record| !record.kind.is_empty());
-            counted.for_each(|record| *done.imported.entry(record.kind.to_owned()).or_default() += 1);
-            let count = batch.len() as u64;
-            let written =
-                self.node.write_records(batch.into_iter().map(|record| (record.key, Some(record.value))).collect());
-            if !written.blocking_recv().unwrap_or(false) {
-                return Err(Failure::import("the disk takes nothing: a part of the entries is imported"));
+    async fn step(mut self, work: impl FnOnce(&mut Import) -> Result<()> + Send + 'static) -> Result<Import> {
+        run_blocking(move || work(&mut self).map(|()| self)).await?
+    }
+
+    fn read(&mut self, source: ImportSource, env: Map<String, Value>, choice: &TenantChoice) -> Result<()> {
+        match source {
+            ImportSource::Content(content) => self.read_content(content, env)?,
+            ImportSource::File { filename, path } => {
+                let file = self.find(&filename, path)?;
+                let content = if file.is_dir() { self.job.export_set_aside(&file) } else { open_file(&file) };
+                let named = |it: Refusal| match it.error.as_str() {
+                    "import_failed" => import_failed(format!("{}: {}", file.display(), it.message)),
+                    _ => it,
+                };
+                self.read_content(content.map_err(|error| unreadable(&file, &error))?, env).map_err(named)?;
             }
-            self.progress.lock().done += count;
         }
+        self.selection = choice.select(&self.job.node, &mut self.data, &mut self.own).map_err(import_failed)?;
+        let settings = self.job.node.settings();
+        for (key, text) in &self.own.setting_files {
+            self.own.settings.insert(key.clone(), path_of(text, &settings));
+            self.files.push(text.clone());
+        }
+        self.read_configuration(&settings).map_err(nothing_imported)
+    }
+
+    fn find(&self, filename: &str, path: Option<PathBuf>) -> Result<PathBuf> {
+        // The path is from the caller's working directory. EMQX starts a relative one in the installation.
+        let in_root = || Some(self.job.node.settings().root.join(filename)).filter(|file| file.is_file());
+        let path = path.map(|path| if path.exists() { path } else { in_root().unwrap_or(path) });
+        let found = self.job.exports.find(filename).or(self.job.exports.find_set_aside(filename)).or(path);
+        found.ok_or_else(|| refusal("not_found", format!("there is no file {filename}")))
+    }
+
+    fn read_content(&mut self, mut content: Source, env: Map<String, Value>) -> Result<()> {
+        if upload::is_archive(&mut content) {
+            let archive;
+            (archive, content) = upload::unpack(&self.job.exports, &mut content)?;
+            if let Archive::Backup(backup) = archive {
+                self.backup = Some(backup);
+                return Ok(());
+            }
+        }
+        let reader;
+        (reader, self.data, self.own) = ExportReader::open(content, env, &self.job.exports.data_dir)?;
+        self.reader = Some(reader);
         Ok(())
     }
 
-    /// Imports retained messages. Returns the topics of the messages that the retainer has refused.
-    fn import_retained(&self, messages: Vec<Message>, done: &mut Imported) -> Result<Vec<String>, Failure> {
-        let mut refused = Vec::new();
-        for batch in messages.chunks(BATCH) {
-            let topics = if self.node.settings().retainer.enabled {
-                let written = self.node.write_retained(batch.to_vec());
-                written.blocking_recv().map_err(|_| Failure::import("the node stops"))?
-            } else {
-                batch.iter().map(|message| message.view().topic.to_owned()).collect()
+    /// Translates the `cluster.hocon` of a backup of EMQX 5.
+    fn read_configuration(&mut self, settings: &Settings) -> std::result::Result<(), String> {
+        let found = self.backup.as_ref().and_then(|it| it.with_certificate_paths(&|text| path_of(text, settings)));
+        let Some((mut tree, files)) = found else { return Ok(()) };
+        let trust = if self.requester.owns_node { Trust::Owner } else { Trust::Request };
+        let sources = self.job.node.access_control().sources();
+        let changes = emqx5::data::backup_changes(settings, &mut tree, trust, sources.rule_file())
+            .map_err(|problems| Vec::from_iter(problems.0.iter().map(ToString::to_string)).join("; "))?;
+        let document = tree.to_json();
+        if let Some(text) = emqx5::access::inline_acl_rules(&document) {
+            auth::acl_file::parse(text)
+                .map_err(|faults| format!("the ACL file in cluster.hocon, {}", faults.join("; ")))?;
+            self.own.acl_file = Some(text.to_owned());
+        }
+        self.done.skip(
+            "keys that etc/emqx.conf or a variable sets",
+            std::collections::BTreeSet::from_iter(changes.overridden),
+        );
+        changes.notes.iter().for_each(|note| tracing::info!(note, "a key of a backup has no effect"));
+        (self.own.settings, self.files, self.document) = (changes.values, files, Some(document));
+        Ok(())
+    }
+
+    /// Returns the settings that the requester may change.
+    fn take_settings(&mut self) -> Result<EditRequest> {
+        let mut edits = EditRequest { set: std::mem::take(&mut self.own.settings), ..EditRequest::default() };
+        let withheld = edits.set.extract_if(.., |key, _| !Accounts::of(&self.requester).allows_setting(key));
+        self.done.skip("settings that an API key cannot change", withheld.map(|(key, _)| key));
+        let edits = edits.validate().map_err(refusal_of_faults)?;
+        if !self.requester.owns_node && !edits.set.is_empty() {
+            // A file that the import brings itself reveals nothing of the host.
+            let mut named = edits.clone();
+            named.set.retain(|key, _| !self.own.setting_files.contains_key(key));
+            named.check_paths(&self.job.node.settings()).map_err(refusal_of_faults)?;
+        }
+        Ok(edits)
+    }
+
+    /// The first pass. It also makes the records of the short sections.
+    fn check(&mut self) -> Result<()> {
+        let Import { job, data, own, reader, selection, .. } = self;
+        let (node, settings) = (&job.node, job.node.settings());
+        tenants::check_tenants(node, own).and_then(|()| tenants::check_logins(node, data)).map_err(import_failed)?;
+        if let Some(reader) = reader {
+            let total = reader.count();
+            job.progress.lock().clone_from(&Progress {
+                job: Some("import".to_owned()),
+                is_checking: true,
+                done: 0,
+                total,
+            });
+            let mut check = |mut part, rows| {
+                selection.filter(&mut part);
+                job.advance(rows);
+                tenants::check_logins(node, &part).map_err(import_failed)?;
+                part.users.clear();
+                part.acl.clear();
+                let entries = Entries::new(part.records(LegacyHash::Plain), &mut Imported::default());
+                entries.check(node).map_err(|why| nothing_imported(why.message))
             };
-            let count = (batch.len() - topics.len()) as u64;
-            *done.imported.entry("retained messages".to_owned()).or_default() += count;
-            self.progress.lock().done += batch.len() as u64;
-            refused.extend(topics);
+            reader.access(&mut check)?;
+            reader.retained(&mut check)?;
+            reader.applied_sets::<Refusal>(&mut |_| Ok(()))?;
         }
-        Ok(refused)
+        tenants::keep_states(node, data);
+        tenants::add_tombstones(node, own, data);
+        self.at_risk = RuleImport::new(&settings, &settings.node.data_dir).with_stored_definitions(node).convert(data);
+        if let Some(text) = &own.acl_file {
+            let record = node::acl_file::record(text);
+            let (key, value) =
+                record.map_err(|faults| import_failed(format!("the ACL file: {}", faults.join("; "))))?;
+            data.more_records.push(Record { kind: "ACL file", key, value: value.unwrap_or_default(), written_at: 0 });
+        }
+        let (rows, names) = (std::mem::take(&mut own.schemas), own.tenants.keys().cloned().collect());
+        let schemas = crate::schemas::export::records(node, rows, &names, &data.rule_records);
+        data.more_records.extend(schemas.map_err(import_failed)?);
+        crate::streams::export::add_records(node, own, data).map_err(import_failed)?;
+        let change = lenient_identity_check(&settings).filter(|_| data.is_of_old_installation);
+        data.more_records.extend(change.map(|(key, value)| Record { kind: "", key, value, written_at: 0 }));
+        Ok(())
     }
 
-    fn read_import_source(&self, source: ImportSource) -> Result<ImportContent, Failure> {
-        match source {
-            ImportSource::Json(json) => read_export(&json),
-            ImportSource::Text(text) => read_export(&ImportedData::json_of_export(&text).map_err(Failure::import)?),
-            ImportSource::Archive(bytes) => self.read_archive_content(&bytes),
-            ImportSource::File { filename, path, env } => {
-                // The path is from the caller's working directory. EMQX starts a relative one in the installation.
-                let in_root = || Some(self.node.settings().root.join(&filename)).filter(|file| file.is_file());
-                let path = path.map(|path| if path.exists() { path } else { in_root().unwrap_or(path) });
-                let Some(file) = self.exports.find(&filename).or(self.exports.find_set_aside(&filename)).or(path)
-                else {
-                    return Err(Failure::new("not_found", format!("there is no file {filename}")));
+    /// The second pass, without the messages. `values` are the new values of the cluster.
+    fn write_records(&mut self, values: config::ClusterValues) -> Result<()> {
+        let Import { job, requester, data, own, reader, backup, selection, done, .. } = self;
+        // The new settings name the hash of the users, and have the chains of those of a backup.
+        let mut settings = job.node.settings();
+        if !values.is_empty() {
+            let cluster = settings.layers.cluster.clone().into_iter().chain(values).collect();
+            settings = Arc::new(
+                config::reload(&settings, &settings.modules, ReloadSection::None, cluster).map_err(nothing_imported)?,
+            );
+        }
+        if let Some(backup) = backup.take() {
+            let mut tables = backup.read_tables(&settings, Clock::epoch()).map_err(nothing_imported)?;
+            tenants::check_logins(&job.node, &tables).map_err(import_failed)?;
+            data.retained = std::mem::take(&mut tables.retained);
+            data.add_missing_from(tables);
+        }
+        let accounts = Accounts::of(requester);
+        if accounts == Accounts::Excluded
+            && (!data.accounts.is_empty() || data.more_records.iter().any(Record::is_account))
+        {
+            data.accounts.clear();
+            data.more_records.retain(|record| !record.is_account());
+            done.skip("accounts", ["an API key cannot import them".to_owned()]);
+        }
+        let total = reader.as_mut().map_or(data.retained.len() as u64, ExportReader::count);
+        job.progress.lock().clone_from(&Progress { job: Some("import".to_owned()), total, ..Progress::default() });
+        // An interrupted import must leave nothing open.
+        let latches = own.latches.iter().filter_map(|name| Latch::parse(name));
+        store(job, latches.map(|latch| Record::new("", latch.key(), json!({}))), done)?;
+        let hash = LegacyHash::from_settings(&settings);
+        self.accounts = store(job, data.records(hash), done)?;
+        report_skipped(data, done);
+        let Some(reader) = reader else { return Ok(()) };
+        reader.access(&mut |mut part, rows| {
+            selection.filter(&mut part);
+            report_skipped(&mut part, done);
+            store(job, part.records(hash), done).map(|_| job.advance(rows))
+        })?;
+        let owners = Owners::of_node(&job.node);
+        reader.applied_sets(&mut |sets| {
+            let merged =
+                sets.iter().filter(|_| selection.wants(None)).filter_map(|(id, keys)| owners.merged_with(id, keys));
+            store(job, merged.map(|(key, value)| Record { kind: "", key, value, written_at: 0 }), done).map(drop)
+        })
+    }
+
+    fn write_messages(&mut self) -> Result<()> {
+        let Import { job, data, reader, selection, done, .. } = self;
+        let mut write = |mut part: ImportedData, rows| {
+            selection.filter(&mut part);
+            report_skipped(&mut part, done);
+            for batch in part.retained.chunks(BATCH) {
+                let refused = if job.node.settings().retainer.enabled {
+                    job.node
+                        .write_retained(batch.to_vec())
+                        .blocking_recv()
+                        .map_err(|_| import_failed("the node stops"))?
+                } else {
+                    batch.iter().map(|message| message.view().topic.to_owned()).collect()
                 };
-                let named = |why: String| Failure::import(format!("{}: {why}", file.display()));
-                if file.is_dir() {
-                    let text = self.export_set_aside(&file).map_err(named)?;
-                    return read_export(&serde_json::from_slice(&text).map_err(Failure::import)?);
-                }
-                if env.is_empty() && file.metadata().is_ok_and(|it| it.is_file() && it.len() > IMPORT_BYTES_MAX) {
-                    let text = BufReader::new(File::open(&file).map_err(|error| unreadable(&file, &error))?);
-                    let data = ImportedData::from_large_export(text, IMPORT_BYTES_MAX);
-                    return Ok(ImportContent::Export(Box::new(data.map_err(|why| named(why.to_string()))?)));
-                }
-                if let Some(bytes) = read_if_archive(&file)? {
-                    return self.read_archive_content(&bytes).map_err(|failure| named(failure.message));
-                }
-                let text = text_file::read(&file, None).map_err(|error| unreadable(&file, &error))?;
-                let mut json = ImportedData::json_of_export(&text).map_err(|why| named(why.to_string()))?;
-                if let Value::Object(keys) = &mut json {
-                    keys.extend(env);
-                }
-                read_export(&json)
+                done.count(RETAINED, batch.len() - refused.len());
+                done.skip(RETAINED, refused);
             }
+            job.advance(rows);
+            Ok(())
+        };
+        match reader {
+            Some(reader) => reader.retained(&mut write),
+            None => write(std::mem::take(data), 0),
         }
     }
+}
 
-    fn read_archive_content(&self, bytes: &[u8]) -> Result<ImportContent, Failure> {
-        match self.read_archive(bytes)? {
-            Archive::Backup(backup) => Ok(ImportContent::Backup(backup)),
-            Archive::Own(text) => read_export(&ImportedData::json_of_export(&text).map_err(Failure::import)?),
-        }
+/// Returns the accounts, which it has not written.
+fn store(job: &Job, records: impl Iterator<Item = Record>, done: &mut Imported) -> Result<Entries> {
+    let mut entries = Entries::new(records, done);
+    entries.write(&job.node, done).map(|()| entries)
+}
+
+fn report_skipped(data: &mut ImportedData, done: &mut Imported) {
+    std::mem::take(&mut data.others).into_iter().for_each(|(kind, names)| done.skip(&kind, names));
+    done.skip("entries that are not valid", data.invalid.drain(..));
+}
+
+/// Opens a regular file. A pipe can be read only once, and might never end.
+pub fn open_file(path: &Path) -> io::Result<Source> {
+    if path.metadata()?.is_file() {
+        Ok(Box::new(File::open(path)?))
+    } else {
+        Err(io::Error::other("it is no regular file"))
     }
 }
 
-fn read_export(json: &Value) -> Result<ImportContent, Failure> {
-    let data = ImportedData::from_json(json).map_err(|error| match error {
-        ExportError::Version(version) => Failure::new("unsupported_version", format!("\"{version}\"")),
-        ExportError::Invalid(why) => Failure::import(why),
-        ExportError::Field(why) => Failure::new("bad_parameter", why),
-    })?;
-    Ok(ImportContent::Export(Box::new(data)))
-}
-
-/// Checks the size of a file, and returns its bytes if it is an archive.
-fn read_if_archive(file: &Path) -> Result<Option<Vec<u8>>, Failure> {
-    let found = file.metadata().map_err(|error| unreadable(file, &error))?;
-    // Accept only regular files, because reading a pipe might never end.
-    if !found.is_file() || found.len() > IMPORT_BYTES_MAX {
-        let message = format!("{} is no file of up to {} MB", file.display(), IMPORT_BYTES_MAX >> 20);
-        return Err(Failure::import(message));
-    }
-    let mut start = Vec::new();
-    let read = File::open(file).and_then(|open| open.take(2).read_to_end(&mut start));
-    read.and_then(|_| archive::is_archive(&start).then(|| std::fs::read(file)).transpose())
-        .map_err(|error| unreadable(file, &error))
-}
-
-fn unreadable(file: &Path, error: &io::Error) -> Failure {
+fn unreadable(file: &Path, error: &io::Error) -> Refusal {
     let word = if error.kind() == io::ErrorKind::NotFound { "not_found" } else { "import_failed" };
-    Failure::new(word, format!("{} cannot be read: {error}", file.display()))
+    refusal(word, format!("{} cannot be read: {error}", file.display()))
 }
 
-/// Truncates a list of names to `NAMES_MAX`, and appends the number of omitted names.
-fn truncate_names(names: &mut Vec<String>) {
-    let more = names.len().saturating_sub(NAMES_MAX);
-    if more > 0 {
-        names.truncate(NAMES_MAX);
-        names.push(format!("and {more} more"));
-    }
+pub fn nothing_imported(why: impl std::fmt::Display) -> Refusal {
+    import_failed(format!("nothing is imported: {why}"))
+}
+
+fn refusal_of_faults(faults: Faults) -> Refusal {
+    nothing_imported(fault_lines(&faults).join("; "))
 }

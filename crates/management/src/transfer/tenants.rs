@@ -1,5 +1,6 @@
 //! Checks an import against the tenants of the cluster, before anything is written.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use auth::{Account, AccountKind, Tenant, TenantRecord, TenantState, User};
@@ -7,8 +8,7 @@ use emqx4::{ImportedData, Record};
 use node::{Node, RecordSnapshot};
 use tokio::runtime::Handle;
 
-use super::Failure;
-use super::import::ImportContent;
+use super::reader::{OwnSections, owner_of};
 use crate::tenants::references::{self, names_tenant};
 use crate::tenants::{TENANTS_MAX, TOMBSTONES, Tombstone, check_capacity, find};
 
@@ -21,48 +21,73 @@ pub struct TenantChoice {
     pub restores_deleted: bool,
 }
 
+/// The owners whose entries an import takes.
+#[derive(Default)]
+pub(super) struct Selection {
+    only: Option<String>,
+    skipped: BTreeSet<String>,
+}
+
 impl TenantChoice {
-    pub(super) fn apply(&self, node: &Node, content: ImportContent) -> Result<ImportContent, Failure> {
-        let mut data = match (content, &self.only) {
-            (ImportContent::Export(data), None) => data,
-            (ImportContent::Export(data), Some(name)) if data.tenants().contains(name) => {
-                let ImportedData { more_records, retained, declared, schemas, latches, .. } = *data;
-                let mut own = ImportedData { more_records, retained, declared, schemas, latches, ..Default::default() };
-                own.retain_tenants(|owner| owner == Some(name));
-                Box::new(own)
-            }
-            (_, Some(name)) => return Err(Failure::import(format!("the file has no tenant {name}"))),
-            (backup, None) => return Ok(backup),
-        };
-        for (name, tenant) in data.tenant_records() {
-            let Some(tombstone) = Tombstone::find(node, &name) else { continue };
-            let present = find(node, &name).map(|it| it.created_at);
+    /// Removes the other owners from the short sections of a file. This blocks.
+    pub(super) fn select(
+        &self,
+        node: &Node,
+        data: &mut ImportedData,
+        own: &mut OwnSections,
+    ) -> Result<Selection, String> {
+        let mut selection = Selection { only: self.only.clone(), ..Selection::default() };
+        if let Some(name) = &self.only {
+            let tenant = own.tenants.remove_entry(name).ok_or_else(|| format!("the file has no tenant {name}"))?;
+            let OwnSections { latches, streams, schemas, .. } = std::mem::take(own);
+            *own = OwnSections { latches, streams, schemas, tenants: [tenant].into(), ..OwnSections::default() };
+        }
+        for (name, tenant) in &own.tenants {
+            let Some(tombstone) = Tombstone::find(node, name) else { continue };
+            let present = find(node, name).map(|it| it.created_at);
             let is_deleted = tombstone.covers(tenant.created_at, present);
             if is_deleted && !self.restores_deleted {
                 if self.only.is_some() {
-                    return Err(Failure::import(format!("this cluster has deleted that tenant {name}; {OVERRIDE}")));
+                    return Err(format!("this cluster has deleted that tenant {name}; {OVERRIDE}"));
                 }
-                skip_deleted(&mut data, &name);
-            } else if let (None, false, Some(why)) =
-                (present, is_deleted, references::obstacle(&name, references::find(node, &name)))
-            {
-                return Err(Failure::import(why));
-            } else if present.is_none()
-                && !is_deleted
-                && let Some(why) = tombstone.missed_by(&name, &Handle::current().block_on(node.cluster_status()))
-            {
-                return Err(Failure::import(why));
+                selection.skipped.insert(name.clone());
+            } else if present.is_none() && !is_deleted {
+                let missed = || tombstone.missed_by(name, &Handle::current().block_on(node.cluster_status()));
+                references::obstacle(name, references::find(node, name)).or_else(missed).map_or(Ok(()), Err)?;
             }
         }
-        Ok(ImportContent::Export(data))
+        selection.skipped.iter().for_each(|name| skip_deleted(data, own, name));
+        selection.filter(data);
+        own.tenants.retain(|name, _| selection.wants(Some(name)));
+        own.streams.retain(|id, _| selection.wants(id.split_once(' ').and_then(|(_, name)| mqtt::tenant::of(name))));
+        own.latches.retain(|name| selection.wants(name.strip_prefix("acl/")));
+        own.schemas.retain(|name, _| selection.wants(mqtt::tenant::of(name)));
+        Ok(selection)
+    }
+}
+
+impl Selection {
+    /// `None` stands for the platform.
+    pub fn wants(&self, owner: Option<&str>) -> bool {
+        self.only.as_deref().is_none_or(|only| owner == Some(only)) && owner.is_none_or(|it| !self.skipped.contains(it))
+    }
+
+    pub fn filter(&self, data: &mut ImportedData) {
+        if self.only.is_some() {
+            let ImportedData { more_records, retained, .. } = std::mem::take(data);
+            *data = ImportedData { more_records, retained, ..ImportedData::default() };
+        }
+        if self.only.is_some() || !self.skipped.is_empty() {
+            data.more_records.retain(|record| self.wants(owner_of(record).as_deref()));
+            data.retained.retain(|message| self.wants(mqtt::tenant::of(message.view().topic)));
+        }
     }
 }
 
 const OVERRIDE: &str = "--restore-deleted or restore_deleted imports it anyway, also into a new tenant of that name";
 
-/// Removes a tenant from the data, with the rules, resources and settings that name it.
-fn skip_deleted(data: &mut ImportedData, name: &str) {
-    data.retain_tenants(|owner| owner != Some(name));
+/// Removes the rules, resources and settings that name a tenant.
+fn skip_deleted(data: &mut ImportedData, own: &mut OwnSections, name: &str) {
     let mut skipped = vec![name.to_owned()];
     for (kind, rows) in [("rule", &mut data.rule_rows.rules), ("resource", &mut data.rule_rows.resources)] {
         let removed = rows.extract_if(.., |row| names_tenant(&row.to_string(), name));
@@ -71,8 +96,8 @@ fn skip_deleted(data: &mut ImportedData, name: &str) {
     // A bridge without its mount point would mix the messages into those of the platform, so all its settings go.
     let owner = |key: &str| Vec::from_iter(key.split('.').take(3)).join(".");
     let owners =
-        Vec::from_iter(data.settings.iter().filter(|(_, value)| names_tenant(value, name)).map(|(key, _)| owner(key)));
-    data.settings.retain(|key, _| !owners.contains(&owner(key)));
+        Vec::from_iter(own.settings.iter().filter(|(_, value)| names_tenant(value, name)).map(|(key, _)| owner(key)));
+    own.settings.retain(|key, _| !owners.contains(&owner(key)));
     skipped.extend(owners);
     data.others
         .entry(format!("tenants that this cluster has deleted, and what names them ({OVERRIDE})"))
@@ -80,20 +105,22 @@ fn skip_deleted(data: &mut ImportedData, name: &str) {
         .extend(skipped);
 }
 
-/// Returns the reason why the data cannot be imported. This blocks.
-pub(super) fn check_import(node: &Node, data: &ImportedData) -> Result<(), String> {
-    let lists = || node.access_control().lists();
+/// Returns the reason why the tenants of a file cannot be imported.
+pub(super) fn check_tenants(node: &Node, own: &OwnSections) -> Result<(), String> {
     let mut added = 0;
-    for name in data.tenants() {
-        match lists().tenant(&name).map(|tenant| tenant.state) {
+    for name in own.tenants.keys() {
+        match node.access_control().lists().tenant(name).map(|tenant| tenant.state) {
             Some(TenantState::Deleting) => return Err(format!("the tenant {name} is being deleted")),
             Some(_) => {}
             None => added += 1,
         }
     }
-    if added > 0 {
-        check_capacity(node, added)?;
-    }
+    if added > 0 { check_capacity(node, added) } else { Ok(()) }
+}
+
+/// Refuses a login that has another owner in the cluster.
+pub(super) fn check_logins(node: &Node, data: &ImportedData) -> Result<(), String> {
+    let lists = || node.access_control().lists();
     // The default accounts belong to the platform, and may have no record.
     let settings = node.settings();
     let management = &settings.management;
@@ -139,9 +166,9 @@ pub(super) fn deletions_in(snapshot: &RecordSnapshot) -> Vec<(String, Vec<u64>)>
 }
 
 /// Adds the records for the deleted tenants of an export. They remove nothing here.
-pub(super) fn add_tombstones(node: &Node, data: &mut ImportedData) {
+pub(super) fn add_tombstones(node: &Node, own: &mut OwnSections, data: &mut ImportedData) {
     let deleted =
-        data.deleted_tenants.drain(..).filter(|(name, times)| mqtt::tenant::is_valid_name(name) && !times.is_empty());
+        own.deleted_tenants.drain(..).filter(|(name, times)| mqtt::tenant::is_valid_name(name) && !times.is_empty());
     for (name, times) in deleted.take(TENANTS_MAX) {
         let mut tombstone = Tombstone::find(node, &name).unwrap_or_default();
         // An early tombstone, which lists no tenants, covers all earlier ones.

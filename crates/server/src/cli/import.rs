@@ -12,8 +12,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use config::text_file;
+use config::Settings;
 use emqx4::{Database, ImportedData};
+use management::transfer::import::open_file;
+use management::transfer::reader::ExportReader;
 
 use super::lock::{self, LockError};
 use super::{Installation, user};
@@ -85,6 +87,8 @@ pub(super) fn import(install: &Installation, words: &[String]) -> ExitCode {
 struct ImportPlan {
     files: Option<ImportedFiles>,
     data: ImportedData,
+    /// The long lists of the export file.
+    export: Option<ExportReader>,
     report: ImportReport,
 }
 
@@ -140,24 +144,45 @@ fn plan_import(install: &Installation, arguments: &Arguments) -> Result<ImportPl
     } else if !has_other_etc && arguments.export.is_none() {
         return Err(format!("There is no database of EMQ X 4.4 in {}/mnesia", data_dir.display()));
     }
-    if let Some(export) = &arguments.export {
-        let failed = |why: String| format!("{} cannot be imported: {why}", export.display());
-        let text = text_file::read(export, None).map_err(|error| failed(error.to_string()))?;
-        data.add_missing_from(ImportedData::from_export(&text).map_err(|why| failed(why.to_string()))?);
-    }
+    let read = |path: &PathBuf| {
+        check_export(path, &settings, &mut data, &mut report)
+            .map_err(|why| format!("{} cannot be imported: {why}", path.display()))
+    };
+    let export = arguments.export.as_ref().map(read).transpose()?;
     let etc = arguments.old.as_ref().map_or_else(|| root.join("etc"), |(etc, _)| etc.clone());
     let old = OldDirs { etc: &etc, data: data_dir };
     data.rule_rows.resources.iter_mut().for_each(|resource| old.rewrite_file_fields(resource));
     management::rule_engine::import::RuleImport::new(&settings, &std::env::temp_dir()).convert(&mut data);
-    report.drop_unused_data_and_count(&settings, &mut data);
+    report.drop_unused_data(&settings, &mut data);
+    report.note_missing_retained(&settings, &data);
+    report.count(&data);
     data.is_of_old_installation = true;
-    Ok(ImportPlan { files, data, report })
+    Ok(ImportPlan { files, data, export, report })
+}
+
+/// Adds the short sections of an export to `data`, and checks and counts its long lists.
+fn check_export(
+    path: &Path,
+    settings: &Settings,
+    data: &mut ImportedData,
+    report: &mut ImportReport,
+) -> Result<ExportReader, String> {
+    let file = open_file(path).map_err(|error| error.to_string())?;
+    let (mut reader, short, _) = ExportReader::open(file, Default::default(), &std::env::temp_dir())?;
+    data.add_missing_from(short);
+    reader.access::<String>(&mut |mut part, _| {
+        part.remove_entries_of(data);
+        report.drop_unused_data(settings, &mut part);
+        report.count(&part);
+        Ok(())
+    })?;
+    Ok(reader)
 }
 
 impl ImportPlan {
     /// Carries out the import that the report describes, if `--yes` was given.
     fn execute(self, install: &Installation, arguments: &Arguments) -> Result<ImportReport, String> {
-        let ImportPlan { files, data, mut report } = self;
+        let ImportPlan { files, data, mut export, mut report } = self;
         if !arguments.is_wanted {
             return Ok(report);
         }
@@ -189,7 +214,15 @@ impl ImportPlan {
             LockError::Held(_) => failed("another process uses it".to_owned()),
             LockError::Io(error) => failed(error.to_string()),
         })?;
-        report.stored = Some(run::import(&settings, &data)?);
+        let stored = run::import(&settings, &data, &mut |store| {
+            let Some(reader) = &mut export else { return Ok(()) };
+            reader.access(&mut |mut part, _| {
+                part.remove_entries_of(&data);
+                report.drop_unused_data(&settings, &mut part);
+                store(&part)
+            })
+        });
+        report.stored = Some(stored?);
         Ok(report)
     }
 }

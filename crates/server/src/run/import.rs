@@ -43,7 +43,24 @@ pub struct RecordCounts {
     pub resources: usize,
 }
 
+/// Passes further parts of the data to a function, one by one.
+pub type MoreParts<'a> = &'a mut dyn FnMut(&mut dyn FnMut(&ImportedData) -> Result<(), String>) -> Result<(), String>;
+
 impl RecordCounts {
+    /// Counts records of this [kind](emqx4::Record::kind).
+    pub fn add(&mut self, kind: &str, count: usize) {
+        *match kind {
+            "users" => &mut self.users,
+            "rights" | "ACL lists" => &mut self.rights,
+            "rules" => &mut self.rules,
+            "resources" => &mut self.resources,
+            "bans" => &mut self.bans,
+            "applications" => &mut self.applications,
+            "dashboard users" => &mut self.dashboard_users,
+            _ => return,
+        } += count;
+    }
+
     /// Returns each count with the name of its kind.
     pub fn rows(&self) -> [(&'static str, usize); 9] {
         [
@@ -94,11 +111,11 @@ pub(super) fn check_no_import_pending(settings: &Settings) -> Result<(), String>
 ///
 /// # Errors
 /// A text for the operator: the store cannot be written. The node then does not start until the import is repeated.
-pub fn import(settings: &Settings, data: &ImportedData) -> Result<RecordCounts, String> {
+pub fn import(settings: &Settings, data: &ImportedData, more: MoreParts<'_>) -> Result<RecordCounts, String> {
     let dir = &settings.node.data_dir;
     let failed = |error: io::Error| format!("{} cannot be written: {error}", dir.display());
     platform::atomic_file::write_atomically(&dir.join(UNFINISHED), b"").map_err(failed)?;
-    let stored = import_with_sessions(settings, data, &[])?;
+    let stored = store_all(settings, data, &[], more)?;
     let marker = dir.join(UNFINISHED);
     fs::remove_file(&marker).and_then(|()| platform::atomic_file::sync_parent(&marker)).map_err(failed)?;
     Ok(stored)
@@ -113,6 +130,15 @@ pub fn import_with_sessions(
     settings: &Settings,
     data: &ImportedData,
     sessions: &[ImportedSession],
+) -> Result<RecordCounts, String> {
+    store_all(settings, data, sessions, &mut |_| Ok(()))
+}
+
+fn store_all(
+    settings: &Settings,
+    data: &ImportedData,
+    sessions: &[ImportedSession],
+    more: MoreParts<'_>,
 ) -> Result<RecordCounts, String> {
     let text = |error: store::StoreError| error.to_string();
     let (dir, is_new) = (&settings.node.data_dir.join("store"), !own_data::has_own_data(&settings.node.data_dir));
@@ -130,24 +156,14 @@ pub fn import_with_sessions(
     let delayed = Arc::new(delayed);
 
     let mut stored = RecordCounts::default();
-    for record in data.records(LegacyHash::from_settings(settings)) {
-        let number = match record.kind {
-            "users" => &mut stored.users,
-            "rights" | "ACL lists" => &mut stored.rights,
-            "rules" => &mut stored.rules,
-            "resources" => &mut stored.resources,
-            "bans" => &mut stored.bans,
-            "applications" => &mut stored.applications,
-            "dashboard users" => &mut stored.dashboard_users,
-            _ => &mut 0,
-        };
-        *number += put_if_newer(&mut access, &record.key, record.written_at, &record.value);
-    }
-    if let Some(text) = &data.acl_file {
-        let (key, value) =
-            node::acl_file::record(text).map_err(|faults| format!("The ACL file: {}", faults.join("; ")))?;
-        put_if_newer(&mut access, &key, 0, &value.unwrap_or_default());
-    }
+    let mut store_records = |data: &ImportedData| {
+        for record in data.records(LegacyHash::from_settings(settings)) {
+            stored.add(record.kind, put_if_newer(&mut access, &record.key, record.written_at, &record.value));
+        }
+        // The wait keeps the queue of the disk short.
+        sync(&disk)
+    };
+    let written = store_records(data).and_then(|()| more(&mut store_records));
     if let Some((key, value)) = management::settings::history::lenient_identity_check(settings)
         .filter(|_| is_new && data.is_of_old_installation)
     {
@@ -169,7 +185,7 @@ pub fn import_with_sessions(
     }
     let logged =
         if sessions.is_empty() { Ok(()) } else { SessionLogs::import(&store, disk.clone(), sessions, now, sync) };
-    let synced = logged.and_then(|()| sync(&disk));
+    let synced = written.and(logged).and_then(|()| sync(&disk));
     thread.stop();
     synced.map(|()| stored)
 }

@@ -106,12 +106,12 @@ impl ImportReport {
         report
     }
 
-    /// Removes the data that had no effect in the old node, lists it in `left_out`, and counts the remaining records.
-    pub fn drop_unused_data_and_count(&mut self, settings: &Settings, data: &mut ImportedData) {
+    /// Removes the data that had no effect in the old node, and lists it in `left_out`.
+    pub fn drop_unused_data(&mut self, settings: &Settings, data: &mut ImportedData) {
         let is_on = |name: &str| settings.modules.plugins.is_listed_on(name);
         let mut leave_out = |kind: &str, why: &str, names: BTreeSet<String>| {
             if !names.is_empty() {
-                self.left_out.insert(format!("{kind} ({why})"), names);
+                self.left_out.entry(format!("{kind} ({why})")).or_default().extend(names);
             }
         };
         if !["emqx_auth_mnesia", "emqx_auth_username", "emqx_auth_clientid"].into_iter().any(is_on) {
@@ -151,25 +151,29 @@ impl ImportReport {
             "EMQ X 4.4 could not use them either",
             data.invalid.iter().cloned().collect(),
         );
+    }
+
+    /// Adds a note if the old node had its retained messages only in memory.
+    pub fn note_missing_retained(&mut self, settings: &Settings, data: &ImportedData) {
         let storage = settings.values.entry("retainer.storage_type").map_or("ram", |(word, _)| word);
         if self.database.is_some() && settings.retainer.enabled && data.retained.is_empty() && storage == "ram" {
             let note = "With retainer.storage_type = ram, EMQ X has retained messages in memory only. To keep them, set it to disc and \
                         run `emqx_ctl plugins reload emqx_retainer` before EMQ X stops";
             self.notes.push(note.to_owned());
         }
-        let accounts = |kind| data.accounts.keys().filter(|(of, _)| *of == kind).count();
-        let records = |kind| data.rule_records.iter().filter(|record| record.kind == kind).count();
-        self.found = RecordCounts {
-            users: data.users.len(),
-            rights: data.acl.len(),
-            bans: data.bans.len(),
-            retained_messages: data.retained.len(),
-            delayed_messages: data.delayed.len(),
-            applications: accounts(AccountKind::Application),
-            dashboard_users: accounts(AccountKind::User),
-            rules: records("rules"),
-            resources: records("resources"),
-        };
+    }
+
+    /// Counts the records of a part of the data.
+    pub fn count(&mut self, data: &ImportedData) {
+        let found = &mut self.found;
+        let lists = [("users", data.users.len()), ("rights", data.acl.len()), ("bans", data.bans.len())];
+        lists.into_iter().for_each(|(kind, count)| found.add(kind, count));
+        for (kind, _) in data.accounts.keys() {
+            found.add(if *kind == AccountKind::User { "dashboard users" } else { "applications" }, 1);
+        }
+        data.rule_records.iter().chain(&data.more_records).for_each(|record| found.add(record.kind, 1));
+        found.retained_messages += data.retained.len();
+        found.delayed_messages += data.delayed.len();
     }
 
     /// True if the node would start now, with all listeners.
