@@ -97,7 +97,7 @@ fn parse_key_value_pairs(mut words: &[&str]) -> Option<Map<String, Value>> {
 fn print_report(call: &mut CommandCall<'_>, report: &Report) -> Outcome {
     // The report itself names the nodes that did not answer, so suppress the general warning.
     call.api.silent.clear();
-    let Report { id, dry_run, changes, needs_restart, warnings, nodes, away } = report;
+    let Report { id, dry_run, changes, needs_restart, warnings, nodes, away, .. } = report;
     let mut lines: Vec<String> = changes.iter().map(|change| change_line(change, nodes)).collect();
     lines.extend(warnings.iter().map(|line| format!("WARNING: {line}")));
     if !needs_restart.is_empty() {

@@ -276,7 +276,7 @@ impl UserStore {
         policy: Policy,
     ) -> Result<std::result::Result<(), (usize, Refusal)>> {
         let outcomes = self.commit(node, self.hash(node, changes, |_| true).await?, policy, Refused::Abort).await?;
-        Ok(outcomes.into_iter().enumerate().try_for_each(|(at, outcome)| outcome.map(drop).map_err(|why| (at, why))))
+        Ok(outcomes.into_iter().enumerate().find_map(|(at, outcome)| Some((at, outcome.err()?))).map_or(Ok(()), Err))
     }
 
     /// Admits and writes changes whose passwords are hashed.
