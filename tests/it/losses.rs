@@ -9,6 +9,7 @@ use crate::client::Level;
 use crate::emqx5::api::Api;
 use crate::node::{CommandOutput, Node, cluster_with, until};
 use crate::quorum::is_healthy;
+use crate::rules::receiver::Receiver;
 use crate::rules::{api, becomes, data, get};
 
 /// The number of the messages, jobs or records that each change deletes.
@@ -38,6 +39,8 @@ struct Change {
     count: fn(&Node, &str) -> Option<u64>,
     /// A setting that the change leaves behind.
     setting: Option<&'static str>,
+    /// False for a thing that ends by itself when it is empty.
+    can_be_empty: bool,
     ways: &'static [Way],
 }
 
@@ -109,8 +112,46 @@ const CHANGES: &[Change] = &[
                 .as_u64()
                 .filter(|_| is_active)
         },
-        setting: None,
         ways: &[V4("DELETE tenants/NAME", ""), Counting("tenants delete NAME"), Apply("")],
+        ..SESSION
+    },
+    Change {
+        create: |node, name| {
+            _ = apply(node, name, &format!("streams: [{{name: {name}, filter: '{name}/#'}}]"), &[]).ok()
+        },
+        count: |node, name| api(node, &format!("GET streams/{name}"), Value::Null)["data"]["messages"].as_u64(),
+        ways: &[V4("DELETE streams/NAME", ""), Command("streams delete NAME"), Apply("")],
+        ..SESSION
+    },
+    Change {
+        create: |node, name| {
+            _ = apply(node, name, &format!("queues: [{{name: {name}, filter: '{name}/#'}}]"), &[]).ok()
+        },
+        count: |node, name| api(node, &format!("GET queues/{name}"), Value::Null)["data"]["waiting"].as_u64(),
+        ways: &[V4("DELETE queues/NAME", ""), Command("queues delete NAME"), Apply("")],
+        ..SESSION
+    },
+    Change {
+        create: |node, name| create_rule(node, name, 400),
+        count: |node, name| count_in_buffer(node, &format!("{name}%2Fpost"), "dead_letters"),
+        ways: &[
+            V4("DELETE rules/NAME/dead_letters", ""),
+            V4("DELETE buffers/NAME%2Fpost/dead_letters", ""),
+            Command("buffers dead-letters NAME/post delete"),
+        ],
+        ..SESSION
+    },
+    // The records of a removed rule wait for their receiver.
+    Change {
+        create: |node, name| create_rule(node, name, 503),
+        fill: |node, name| {
+            publish(node, name);
+            data(node, &format!("DELETE rules/{name}"), Value::Null);
+        },
+        count: |node, name| count_in_buffer(node, &format!("{name}%2Fpost"), "queued"),
+        ways: &[V4("DELETE buffers/NAME%2Fpost", ""), Command("buffers delete NAME/post")],
+        can_be_empty: false,
+        ..SESSION
     },
 ];
 
@@ -119,6 +160,7 @@ const SESSION: Change = Change {
     fill: publish,
     count: count_in_session,
     setting: None,
+    can_be_empty: true,
     ways: &[],
 };
 
@@ -132,8 +174,7 @@ const RETAINED: Change = Change {
         let topics = get(node, &format!("retainer/topics?_match_topic={name}/%23"));
         Some(topics.as_array().unwrap().len() as u64).filter(|count| *count > 0)
     },
-    setting: None,
-    ways: &[],
+    ..SESSION
 };
 
 fn leave_session(node: &Node, name: &str, filter: &str) {
@@ -155,6 +196,20 @@ fn publish(node: &Node, name: &str) {
 fn count_in_session(node: &Node, name: &str) -> Option<u64> {
     let client = &get(node, &format!("clients/{name}"))[0];
     Some(client["mqueue_len"].as_u64()? + client["inflight"].as_u64()?)
+}
+
+/// Creates a rule whose receiver answers with this status for the rest of the test.
+fn create_rule(node: &Node, name: &str, status: u16) {
+    let receiver = Receiver::start();
+    receiver.answer_with(status);
+    data(node, "POST resources", json!({"id": name, "type": "web_hook", "config": {"url": receiver.url}}));
+    let actions = json!([{"id": "post", "name": "data_to_webserver", "params": {"$resource": name}}]);
+    data(node, "POST rules", json!({"id": name, "rawsql": format!(r#"SELECT * FROM "{name}/#""#), "actions": actions}));
+}
+
+fn count_in_buffer(node: &Node, name: &str, field: &str) -> Option<u64> {
+    let answer = api(node, &format!("GET buffers/{name}"), Value::Null);
+    Some(answer["data"].as_array()?.iter().filter_map(|it| it[field].as_u64()).sum()).filter(|count| *count > 0)
 }
 
 /// One way in of one change, on a thing of its own.
@@ -270,7 +325,7 @@ fn each_way_in_names_the_number_and_deletes_only_with_consent() {
 fn no_way_in_needs_consent_if_nothing_waits() {
     let nodes = cluster(1, "quorum");
     let (node, v5) = (&nodes[0], Api::admin(&nodes[0]));
-    for run in runs().into_iter().filter(|run| !matches!(run.way, Counting(_) | Apply(""))) {
+    for run in runs().into_iter().filter(|run| run.change.can_be_empty && !matches!(run.way, Counting(_) | Apply(""))) {
         (run.change.create)(node, &run.name);
         assert_eq!(run.send(node, &v5, false), Ok(()), "{:?}", run.way);
         run.finish(node);
@@ -353,4 +408,22 @@ fn a_lower_limit_in_a_file_needs_consent_too() {
     assert_eq!(count_in_session(node, "away"), Some(COUNT));
     node.ctl(&["conf", "reload", "--yes"]).ok();
     until("the session has ended", || count_in_session(node, "away").is_none());
+}
+
+#[test]
+fn a_lower_limit_of_the_web_hook_needs_consent_while_records_wait() {
+    let (node, receiver) = (&cluster(1, "memory")[0], Receiver::start());
+    receiver.answer_with(503);
+    let (url, rule) = (format!("web.hook.url={}", receiver.url), r#"{"action": "on_message_publish", "topic": "t/#"}"#);
+    node.ctl(&["conf", "set", &url, "web.hook.buffer_mode=memory", &format!("web.hook.rule.message.publish.1={rule}")])
+        .ok();
+    node.ctl(&["plugins", "load", "emqx_web_hook"]).ok();
+    node.ctl(&["conf", "set", "web.hook.request_ttl=1h"]).ok();
+    publish(node, "t");
+    until("the records wait", || count_in_buffer(node, "web_hook", "queued") == Some(COUNT));
+    node.ctl(&["conf", "set", "web.hook.request_ttl=2h"]).ok();
+    node.ctl(&["conf", "set", "web.hook.request_ttl=1s"]).has("7 records of the buffer web_hook").fails();
+    assert_eq!(count_in_buffer(node, "web_hook", "queued"), Some(COUNT));
+    node.ctl(&["conf", "set", "web.hook.request_ttl=1s", "--yes"]).ok();
+    until("the records have expired", || count_in_buffer(node, "web_hook", "queued").is_none());
 }

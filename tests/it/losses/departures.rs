@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::rules::column;
-use crate::rules::receiver::Receiver;
 
 /// Lets records wait on a node, for a server that is away.
 fn queue_records(node: &Node, delivery: &str) -> std::sync::Arc<Receiver> {
