@@ -24,10 +24,20 @@ enum Way {
     Check,
     Apply,
     FileOfUsers,
+    Import,
 }
 
-const WAYS: [Way; 8] =
-    [Way::Check, Way::Rest, Way::RestList, Way::RestV5, Way::Flockmq, Way::EmqxCtl, Way::Apply, Way::FileOfUsers];
+const WAYS: [Way; 9] = [
+    Way::Check,
+    Way::Rest,
+    Way::RestList,
+    Way::RestV5,
+    Way::Flockmq,
+    Way::EmqxCtl,
+    Way::Apply,
+    Way::FileOfUsers,
+    Way::Import,
+];
 
 /// The text of a refusal.
 type Verdict = Result<(), String>;
@@ -86,9 +96,42 @@ impl Cluster {
                 fs::write(node.root.join("users.json"), json!([entry]).to_string()).unwrap();
                 said(node.flockmq(&["users", "import", "users.json"]))
             }
+            (Way::Import, _) => {
+                let reply = api.post("/api/v4/data/import", to_export(section, entry)?);
+                if reply.json()["data"]["skipped"] == json!({}) { Ok(()) } else { Err(reply.text()) }
+            }
             _ => return None,
         })
     }
+}
+
+/// An export has hashes in place of passwords. Its accounts may have names that a new one cannot have.
+fn to_export(section: &str, entry: &Value) -> Option<Value> {
+    let stored = |field: &str| match entry["tenant"].as_str() {
+        Some(tenant) => json!(format!("$tenants/{tenant}/{}", entry[field].as_str().unwrap())),
+        None => entry[field].clone(),
+    };
+    let (list, row) = match section {
+        "users" if entry["password"] == "pump-1234" => {
+            let user = json!({"hash": "emqx4:plain:73616c7478", "created_at": 1, "tenant": entry["tenant"]});
+            ("users", json!({"group": "", "type": "username", "login": entry["username"], "user": user}))
+        }
+        "acl" => {
+            let mut row = entry.clone();
+            (row["type"], row["type_value"]) = ("username".into(), stored("username"));
+            ("restricted_rights", row)
+        }
+        "bans" => {
+            ("ban_rules", json!({"type": entry["as"], "who": stored("who"), "ban": {"by": "", "reason": "", "at": 1}}))
+        }
+        "tenants" => {
+            let limits = entry.get("limits").cloned().unwrap_or(json!({}));
+            let tenant = json!({"description": "", "state": "active", "limits": limits, "created_at": 1});
+            ("tenant_records1", json!({"key": ["tenant1", "all", entry["name"]], "value": tenant}))
+        }
+        _ => return None,
+    };
+    Some(json!({"version": "4.4", "flockmq": {list: [row]}}))
 }
 
 fn answered(reply: Reply) -> Verdict {
@@ -195,6 +238,8 @@ fn a_bad_entry_is_refused_by_every_way_in_and_changes_nothing() {
         entry.as_object_mut().unwrap().retain(|_, value| !value.is_null());
         for way in WAYS {
             match cluster.add(way, section, &entry) {
+                // An import names the entry or the field of its file.
+                Some(Err(_)) if way == Way::Import => {}
                 Some(Err(text)) if causes.iter().any(|cause| text.contains(cause)) => {}
                 Some(verdict) => faults.push(format!(
                     "{way:?}, {section} {:.80}: {:.400}",

@@ -307,7 +307,7 @@ async fn import_here(admin: &Admin, request: ImportRequest) -> Result<Imported> 
     let Some(document) = import.document.take() else { return import.run(admin).await };
     rules::load(admin, &document, Overlay::Merge, LoadMode::Check, consent)
         .await
-        .map_err(|it| nothing_imported(it.message))?;
+        .map_err(|it| it.needs_yes.map_or_else(|| nothing_imported(it.message), |refusal| *refusal))?;
     let mut done = import.run(admin).await?;
     let skipped = rules::load(admin, &document, Overlay::Merge, LoadMode::Store, consent).await;
     done.skip(

@@ -208,11 +208,21 @@ impl CommandCall<'_> {
         limit: Duration,
         progress: impl Fn(&mut ApiClient) -> Option<String>,
     ) -> Result<T, Failure> {
+        self.send_with_progress(|api| api.send(Method::POST, path, body), limit, progress)
+    }
+
+    /// Like [`CommandCall::post_with_progress`], for any request.
+    pub fn send_with_progress<T: Send>(
+        &mut self,
+        request: impl FnOnce(&mut ApiClient) -> Result<T, Failure> + Send,
+        limit: Duration,
+        progress: impl Fn(&mut ApiClient) -> Option<String>,
+    ) -> Result<T, Failure> {
         let mut job = self.api.with_new_connection();
         job.set_change_timeout(limit);
         let (done, answer) = channel();
         thread::scope(|scope| {
-            scope.spawn(move || drop(done.send((job.send(Method::POST, path, body), job.warnings))));
+            scope.spawn(move || drop(done.send((request(&mut job), job.warnings))));
             loop {
                 match answer.recv_timeout(REPORT_EVERY) {
                     Ok((answer, warnings)) => {

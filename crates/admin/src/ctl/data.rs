@@ -6,9 +6,9 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use management::transfer::Progress;
 use management::transfer::import::Imported;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::api_client::ApiClient;
 use super::call::CommandCall;
 use super::command::{Command, command};
 use super::failure::{Failure, Outcome, invalid_options};
@@ -21,7 +21,7 @@ pub(crate) const JOB_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 /// The data that no export has. Scripts read the path from standard output, so this goes to standard error.
 pub(super) const NOT_EXPORTED: &str = "Not in an export: sessions and their queues, the messages of streams and declared queues, delayed \
-    messages, the buffers and dead letters of rules, and the files in etc.\n";
+    messages, the buffers and dead letters of rules, the files in etc, and the plugins and modules that each node has loaded.\n";
 
 const EXPORT: Command =
     command("data export", "Export users, acls, bans, accounts, rules and retained messages to a file")
@@ -55,7 +55,7 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 fn export(call: &mut CommandCall<'_>) -> Outcome {
-    let file: ExportFile = run_job_with_progress(call, &call.request()?.0, None)?;
+    let file: ExportFile = call.post_with_progress(&call.request()?.0, None, JOB_TIMEOUT, progress)?;
     let path = match call.api.is_remote() {
         true => format!("data/backup/{} of {}", file.filename, file.node),
         false => call.api.data_dir().join("backup").join(&file.filename).display().to_string(),
@@ -85,7 +85,7 @@ pub(crate) fn import(call: &mut CommandCall<'_>, success: &str) -> Outcome {
         })?;
     }
     let path = if call.value("tenant").is_some() { "data/tenants/{tenant}/import" } else { call.command.path };
-    let done: Imported = run_job_with_progress(call, &call.request_to(path)?.0, Some(body))?;
+    let done: Imported = call.post_with_progress(&call.request_to(path)?.0, Some(body), JOB_TIMEOUT, progress)?;
     let mut text = format!("{success}\n");
     // The text of EMQ X has no numbers.
     for (kind, count) in done.imported.iter().filter(|_| call.program == Program::Flockmq) {
@@ -97,15 +97,9 @@ pub(crate) fn import(call: &mut CommandCall<'_>, success: &str) -> Outcome {
     call.print(&done, text)
 }
 
-/// Requests an export or import job. While it runs, standard error shows its progress.
-fn run_job_with_progress<T: DeserializeOwned + Send>(
-    call: &mut CommandCall<'_>,
-    path: &str,
-    body: Option<Value>,
-) -> Result<T, Failure> {
-    call.post_with_progress(path, body, JOB_TIMEOUT, |api| {
-        let Progress { job, is_checking, done, total } = api.get("/api/v4/data/progress").ok()?;
-        let far = if total == 0 { "reading".to_owned() } else { format!("{done} of {total} entries") };
-        Some(format!("{}: {far}{}", job?, if is_checking { " checked" } else { "" }))
-    })
+/// Returns the line that standard error shows while an export or import runs.
+pub(crate) fn progress(api: &mut ApiClient) -> Option<String> {
+    let Progress { job, is_checking, done, total } = api.get("/api/v4/data/progress").ok()?;
+    let far = if total == 0 { "reading".to_owned() } else { format!("{done} of {total} entries") };
+    Some(format!("{}: {far}{}", job?, if is_checking { " checked" } else { "" }))
 }

@@ -18,7 +18,7 @@ use super::{Error, Reply, Request, Result, Route, multipart, route_table};
 use crate::api::data;
 use crate::ctl::call::CommandCall;
 use crate::ctl::command::{Command, command};
-use crate::ctl::data::{IMPORT, JOB_TIMEOUT};
+use crate::ctl::data::{IMPORT, JOB_TIMEOUT, progress};
 use crate::ctl::failure::{Failure, Outcome};
 use crate::rest::large_body::{self, Encoding, LargeBody};
 
@@ -140,8 +140,8 @@ fn not_found() -> Error {
 }
 
 fn export_command(call: &mut CommandCall<'_>) -> Outcome {
-    call.api.set_change_timeout(JOB_TIMEOUT);
-    let file: FileJson = call.api.v5(Method::POST, "data/export", None)?;
+    let file: FileJson =
+        call.send_with_progress(|api| api.v5(Method::POST, "data/export", None), JOB_TIMEOUT, progress)?;
     let mut path = call.api.data_dir().join("backup").join(&file.filename);
     if let Some(dir) = call.value("Dir").as_deref().map(Path::new) {
         let (from, to) = (path, dir.join(&file.filename));

@@ -15,11 +15,13 @@ pub(crate) struct Error {
     pub status: StatusCode,
     pub code: &'static str,
     pub message: String,
+    /// The refusal behind it, if the request only lacks consent.
+    pub needs_yes: Option<Box<Refusal>>,
 }
 
 impl Error {
     pub fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Error {
-        Error { status, code, message: message.into() }
+        Error { status, code, message: message.into(), needs_yes: None }
     }
 
     /// 400 `BAD_REQUEST`.
@@ -54,8 +56,10 @@ impl Error {
 }
 
 impl From<Refusal> for Error {
-    fn from(Refusal { code, error, message, .. }: Refusal) -> Error {
+    fn from(refusal: Refusal) -> Error {
+        let Refusal { code, error, message, .. } = refusal.clone();
         match (code, error.as_str()) {
+            (_, "needs_yes") => Error { needs_yes: Some(Box::new(refusal)), ..Error::bad_request(message) },
             (Code::ClientOffline, _) => Error::new(StatusCode::NOT_FOUND, "CLIENTID_NOT_FOUND", "Client ID not found"),
             (Code::NotFound, _) | (_, "not_found" | "noexisted") => Error::not_found(message),
             (_, "existed" | "already_existed") => Error::conflict(message),

@@ -97,7 +97,7 @@ function Files() {
     <${Page} title=${t("Backups")} actions=${actions}>
       <${Card}>
         <p>${t("A backup has the settings of the cluster, tenants, users, ACL rules, bans, accounts, rules, resources, schemas, and the definitions of streams and queues. Unless a schedule made it, it has the retained messages too. Protect it: it has password hashes, and the secrets of resources and settings as plain text.")}</p>
-        <p>${t("It lacks the directory etc of each node, with its files of settings and certificates. It also lacks sessions, and the messages that wait or are in streams.")}</p>
+        <p>${t("It lacks the directory etc of each node, with its files of settings and certificates, and the plugins and modules that each node has loaded. It also lacks sessions, and the messages that wait or are in streams.")}</p>
       <//>
       <${Card} title=${t("Files")}>
         <${State} of=${found} />

@@ -18,6 +18,7 @@ use sha2::{Digest, Sha256};
 use super::OWN;
 use super::json_file::JsonFile;
 use super::spool::Source;
+use crate::tenants::changes::TenantChange;
 
 const USERS: &str = "flockmq/users";
 const RESTRICTED_RULES: &str = "flockmq/restricted_rights";
@@ -320,13 +321,18 @@ fn parse_ban_rule(row: &Value) -> Option<Record> {
     Some(Record::new("bans", Ban::key(kind, who), json!(ban)))
 }
 
+fn parse_tenant(value: &Value) -> Option<Tenant> {
+    let tenant = Tenant::deserialize(value).ok().filter(|it| it.state != TenantState::Deleting)?;
+    // A later release may export a limit that this one lacks. That is harmless while it is not set.
+    let limits = value["limits"].as_object()?.clone().into_iter().filter(|(_, limit)| !limit.is_null());
+    TenantChange { name: None, description: None, limits: Some(limits.collect()) }.apply(tenant).ok()
+}
+
 /// Logins are encoded again, as an edited file may have `hash` in place of `tenant_hash`.
 fn parse_tenant_record(key: Vec<u8>, content: TenantRecord, value: &Value) -> Option<Record> {
     let account = || Some(json!(serde_json::from_value::<Account>(value.clone()).ok()?));
     let (kind, value) = match content {
-        TenantRecord::Tenant => {
-            ("tenants", json!(Tenant::deserialize(value).ok().filter(|it| it.state != TenantState::Deleting)?))
-        }
+        TenantRecord::Tenant => ("tenants", json!(parse_tenant(value)?)),
         TenantRecord::User => ("users", json!(User::deserialize(value).ok()?)),
         TenantRecord::Account(AccountKind::User) => ("dashboard users", account()?),
         TenantRecord::Account(AccountKind::Application) => ("applications", account()?),
