@@ -196,7 +196,7 @@ fn a_loss_needs_yes() {
     let no_rule = text.split("rules:").next().unwrap();
     let (shorter, weaker) =
         (text.replace("delivery:", "request_ttl: 1s, delivery:"), text.replace("at_least_once", "best_effort"));
-    apply(&node, "cluster", &shorter, &[]).has("up to 1 records of the buffer store/").fails();
+    apply(&node, "cluster", &shorter, &[]).has("up to 1 record of the buffer store/").fails();
     apply(&node, "cluster", &weaker, &[]).ok();
     receiver.answer_with(200);
     receiver.gets(&["200 POST", "waits"]);
@@ -312,7 +312,7 @@ fn a_removed_resource_leaves_no_buffer_of_an_earlier_version() {
     apply(&node, "cluster", &text.replace("at_least_once", "best_effort"), &["--yes"]).ok();
     apply(&node, "cluster", text.split("rules:").next().unwrap(), &["--prune", "--yes"]).has("- rules").ok();
     assert!(queued());
-    apply(&node, "cluster", text.split("resources:").next().unwrap(), &["--prune"]).has("1 records").fails();
+    apply(&node, "cluster", text.split("resources:").next().unwrap(), &["--prune"]).has("1 record of").fails();
     apply(&node, "cluster", text.split("resources:").next().unwrap(), &["--prune", "--yes"]).has("- resources").ok();
     node.logs("A buffer is deleted with its records");
 }

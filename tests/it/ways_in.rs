@@ -1,4 +1,4 @@
-//! A user, ACL rule, ban, account or tenant gets the same verdict, whichever way it comes in. `rules/ways_in.rs` has the rules.
+//! A user, ACL rule, ban, account or tenant gets the same verdict, whichever way it comes in. `ways_in/rules.rs` has the rules.
 
 mod rules;
 

@@ -209,7 +209,7 @@ fn waiting_records_outlive_their_resource_and_follow_a_new_one_with_its_token() 
     node.client("till").publish("t", "tea", 1);
     refusing.gets(&["authorization: main", "tea"]);
     data(&node, "PUT rules/r", json!({"enabled": false}));
-    node.ctl(&["resources", "delete", "main"]).has("1 records of the buffer r/").has("are not sent until").fails();
+    node.ctl(&["resources", "delete", "main"]).has("stops sending, with waiting records: 1").fails();
     data(&node, "DELETE resources/main?yes=true", Value::Null);
     data(&node, "PUT rules/r", json!({"actions": to("standby")}));
     standby.gets(&["authorization: standby", "tea"]);

@@ -209,7 +209,7 @@ fn a_bad_schema_is_refused_alike() {
         let rows = Value::from_iter(entries.iter().map(|it| (it["name"].as_str().unwrap().to_owned(), it.clone())));
         [
             outcome(&apply(&node, "set", &manifest, &[])),
-            answered(api(&node, "POST data/import", json!({"version": "4.4", "schemas1": rows}))),
+            answered(api(&node, "POST data/import", json!({"version": "4.4", "flockmq": {"schemas1": rows}}))),
             outcome(&apply(&node, "set", &manifest, &["--check"])),
         ]
     };
@@ -374,10 +374,31 @@ fn a_cluster_keeps_the_records_of_a_removed_rule_and_deletes_none_without_a_quor
     nodes[0].ctl(&["buffers", "delete", "own/post"]).has(&format!("{} does not answer", nodes[2].name)).fails();
     nodes[1].kill();
     for command in [["buffers", "delete", "shared/post", "--yes"], ["resources", "delete", "web", "--yes"]] {
-        nodes[0].ctl(&command).has("without a quorum").fails();
+        nodes[0].ctl(&command).has("there is no quorum").fails();
     }
     nodes[1..].iter_mut().for_each(|node| _ = node.start());
     has_all(&receiver, sent);
     becomes(json!([]), || get(&nodes[0], "buffers"));
     assert_eq!(column(&get(&nodes[2], "resources"), "id"), json!(["web"]));
+}
+
+#[test]
+fn a_lower_limit_of_the_web_hook_needs_consent_only_over_waiting_records() {
+    let (node, receiver) = started();
+    let set = |ttl: &str, more: &[&str]| node.ctl(&[&["conf", "set", "web.hook.request_ttl", ttl], more].concat());
+    let lines = format!(
+        "web.hook.url = {}\nweb.hook.rule.message.publish.1 = {}\n",
+        receiver.url,
+        json!({"action": "on_message_publish", "topic": "t"})
+    );
+    crate::plugins::configure(&node, "emqx_web_hook", &lines);
+    crate::plugins::change(&node, "load", "emqx_web_hook").ok();
+    set("1h", &[]).ok();
+    publish(&node, "t");
+    set("2h", &[]).ok();
+    let cause = "up to 3 records of the buffer web_hook are deleted";
+    set("1s", &[]).has(cause).fails();
+    apply(&node, "set", "settings: {web.hook.request_ttl: 1s}", &[]).has(cause).fails();
+    set("1s", &["--yes"]).ok();
+    becomes(json!(0), || get(&node, "buffers/web_hook")[0]["queued"].take());
 }

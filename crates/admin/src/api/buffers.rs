@@ -2,8 +2,9 @@
 
 use integration::delivery::{RelayAnswer, RelayPart};
 use management::Admin;
-use management::rule_engine::backlog::{self, AtRisk, Census, Threat};
+use management::rule_engine::backlog::{self, Census};
 use management::rule_engine::buffers::{NodeBuffer, find_buffer, local_buffers};
+use management::rule_engine::risk::{AtRisk, Threat};
 use management::rule_engine::rollout::apply_on_all_nodes;
 use schemars::JsonSchema;
 use serde::Serialize;

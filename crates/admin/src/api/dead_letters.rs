@@ -6,7 +6,8 @@ use integration::Integration;
 use integration::delivery::{DeadLetter, Queue};
 use integration::engine::SQL_BUFFER;
 use management::Admin;
-use management::rule_engine::backlog::{self, AtRisk, Threat};
+use management::rule_engine::backlog;
+use management::rule_engine::risk::{AtRisk, Threat};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

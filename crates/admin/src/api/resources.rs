@@ -97,7 +97,7 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     let body = request.body()?;
     let fields = body_fields(&body)?;
     let id = fields.require(&["type"]).and_then(|()| fields.text("id")).map_err(Refusal::bad_arguments)?;
-    let mut draft = Draft::begin(admin, Origin::ApiV4).await?;
+    let mut draft = Draft::begin(&admin.rules, Origin::ApiV4).await?;
     if is_test(&request, &fields)? {
         let new = Resource { id: id.unwrap_or_default(), ..Resource::default() };
         let (resource, warnings) = build_checked_resource(&mut draft, &fields, new)?;
@@ -133,7 +133,8 @@ async fn test_connection(admin: &Admin, request: &Request, resource: &Resource, 
 }
 
 async fn update(admin: &Admin, request: Request) -> Result<Answer> {
-    let (id, body, mut draft) = (request.path_part("id"), request.body()?, Draft::begin(admin, Origin::ApiV4).await?);
+    let (id, body, mut draft) =
+        (request.path_part("id"), request.body()?, Draft::begin(&admin.rules, Origin::ApiV4).await?);
     let missing = || Refusal::new(Code::BadRequest, "not_found", format!("Resource not found:{id}"));
     let (earlier, fields) = (draft.tables.resources.by_id.get(&id).cloned().ok_or_else(missing)?, body_fields(&body)?);
     let (resource, mut warnings) = build_checked_resource(&mut draft, &fields, earlier.clone())?;
@@ -152,7 +153,7 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
-    let (id, mut draft) = (request.path_part("id"), Draft::begin(admin, Origin::ApiV4).await?);
+    let (id, mut draft) = (request.path_part("id"), Draft::begin(&admin.rules, Origin::ApiV4).await?);
     let tables = draft.before.clone();
     refuse_if_used(&tables, &id)?;
     let actions = tables.shared_actions.by_id.values().filter(|action| action.resource() == id);

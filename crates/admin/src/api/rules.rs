@@ -82,7 +82,7 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     }
     fields.require(&["rawsql", "actions"]).map_err(Refusal::bad_arguments)?;
     let (draft, wanted) =
-        (Draft::begin(admin, Origin::ApiV4).await?, fields.text("id").map_err(Refusal::bad_arguments)?);
+        (Draft::begin(&admin.rules, Origin::ApiV4).await?, fields.text("id").map_err(Refusal::bad_arguments)?);
     let id = draft.tables.rules.choose_unused_id(wanted).ok_or_else(already_exists)?;
     let rule = save(admin, draft, &fields, Rule { id, enabled: true, ..new_rule(admin) }, request.consent()).await?;
     answer_with_rule(admin, rule, fields.unknown_rule_field_warnings()).await
@@ -107,7 +107,7 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     let fields = body_fields(&body)?;
     // As in 4.4, an id in the body takes precedence over the id in the path.
     let id = fields.text("id").map_err(Refusal::bad_arguments)?.unwrap_or_else(|| request.path_part("id"));
-    let draft = Draft::begin(admin, Origin::ApiV4).await?;
+    let draft = Draft::begin(&admin.rules, Origin::ApiV4).await?;
     let earlier = draft.tables.rules.by_id.get(&id).cloned().ok_or_else(|| unknown_id_refusal("Rule", &id))?;
     let (was_enabled, rule) = (earlier.enabled, save(admin, draft, &fields, earlier, request.consent()).await?);
     if let Some(why) = view::disabled_rule_warning(&rule).filter(|_| was_enabled) {
@@ -127,7 +127,7 @@ async fn save(admin: &Admin, mut draft: Draft, fields: &Fields<'_>, rule: Rule, 
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
-    let mut draft = Draft::begin(admin, Origin::ApiV4).await?;
+    let mut draft = Draft::begin(&admin.rules, Origin::ApiV4).await?;
     draft.remove::<Rule>(&request.path_part("id"));
     commit(admin, draft, request.consent()).await?;
     Answer::ok()

@@ -90,7 +90,7 @@ async fn create(admin: &Admin, section: Section, request: Request) -> Result<Rep
 
 /// Returns a draft, and the definitions with which it begins.
 async fn begin(admin: &Admin) -> Result<(Draft, Tables)> {
-    let draft = Draft::begin(admin, Origin::ApiV5).await?;
+    let draft = Draft::begin(&admin.rules, Origin::ApiV5).await?;
     let tables = draft.before.clone();
     Ok((draft, tables))
 }

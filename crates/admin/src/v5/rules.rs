@@ -123,7 +123,7 @@ async fn save(
     consent: Consent,
     document: impl FnOnce(Option<&Rule>) -> Result<Value>,
 ) -> Result<Value> {
-    let mut draft = Draft::begin(admin, Origin::ApiV5).await?;
+    let mut draft = Draft::begin(&admin.rules, Origin::ApiV5).await?;
     let rule = document(draft.tables.rules.by_id.get(&id))?;
     storing::add_document(admin, &mut draft, json!({"rule_engine": {"rules": {&id: rule}}}), unsupported)?;
     let answer = draft.tables.rules.by_id.get(&id).map(view).ok_or_else(not_found)?;
@@ -132,7 +132,7 @@ async fn save(
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
-    let (id, mut draft) = (find(admin, &request).await?.id, Draft::begin(admin, Origin::ApiV5).await?);
+    let (id, mut draft) = (find(admin, &request).await?.id, Draft::begin(&admin.rules, Origin::ApiV5).await?);
     draft.remove::<Rule>(&id);
     commit(admin, draft, request.consent()).await?;
     Reply::no_content()
@@ -181,7 +181,7 @@ pub(crate) async fn load(
     mode: LoadMode,
     consent: Consent,
 ) -> Result<Vec<String>> {
-    let mut draft = Draft::begin(admin, Origin::ApiV5).await?;
+    let mut draft = Draft::begin(&admin.rules, Origin::ApiV5).await?;
     let present = all_documents(&draft.tables);
     let mut wanted =
         json!({"rule_engine": {"rules": document["rule_engine"]["rules"]}, "bridges": document["bridges"]});

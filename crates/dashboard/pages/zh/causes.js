@@ -11,10 +11,8 @@ export const causes = {
   // Losses that need consent.
   "{n} {+things} are deleted": "删除 {n} {+things}",
   "1 {+thing} is deleted": "删除 1 {+thing}",
-  "{n} records of the buffer {name} are not sent until its action has a resource again":
-    "缓冲区 {name} 的 {n} 条记录在其动作重新拥有资源之前不会发送",
+  "the buffer {name} stops sending, with waiting records: {n}": "缓冲区 {name} 将停止发送，等待中的记录：{n}",
   "{node} does not answer, and may have records of the buffer {name}": "{node} 没有响应，其上可能有缓冲区 {name} 的记录",
-  "the waiting records cannot be counted without a quorum. Nothing has changed": "没有多数派，无法统计等待中的记录。未做任何更改",
   "{n} {+things} of the tenant {name} are deleted": "删除租户 {name} 的 {n} {+things}",
   "1 {+thing} of the tenant {name} is deleted": "删除租户 {name} 的 1 {+thing}",
   "{n} messages of the stream {name} are deleted": "删除流 {name} 的 {n} 条消息",
@@ -27,7 +25,10 @@ export const causes = {
   "up to {n} records of the buffer {name} are deleted": "最多删除缓冲区 {name} 的 {n} 条记录",
   "{n} dead letters of the buffer {name} are deleted": "删除缓冲区 {name} 的 {n} 条死信",
   "up to {n} dead letters of the buffer {name} are deleted": "最多删除缓冲区 {name} 的 {n} 条死信",
-  "{n} records and {letters} dead letters of the buffer {name} are deleted": "删除缓冲区 {name} 的 {n} 条记录和 {letters} 条死信",
+  "1 record of the buffer {name} is deleted": "删除缓冲区 {name} 的 1 条记录",
+  "up to 1 record of the buffer {name} is deleted": "最多删除缓冲区 {name} 的 1 条记录",
+  "1 dead letter of the buffer {name} is deleted": "删除缓冲区 {name} 的 1 条死信",
+  "up to 1 dead letter of the buffer {name} is deleted": "最多删除缓冲区 {name} 的 1 条死信",
   "waiting message": "条等待中的消息",
   "waiting messages": "条等待中的消息",
   "retained message": "条保留消息",
@@ -565,7 +566,6 @@ export const causes = {
     "Kafka 记录中没有 `{name}`，因此它始终缺失；是否应为 `{other}`？",
   "`{name}` stands in quotes in a text that is not JSON, so its value is not escaped":
     "`{name}` 位于非 JSON 文本的引号内，因此其值不会被转义",
-  "The rule is changed, but its former buffers remain: {+why}": "规则已修改，但原有的缓冲区仍然存在：{+why}",
   "the resource is disabled": "资源已停用",
   "an API key cannot change `management.*` and `dashboard.*`": "API 密钥不能修改 `management.*` 和 `dashboard.*`",
   "{key}: a stored secret does not follow a change of the server: set it again":

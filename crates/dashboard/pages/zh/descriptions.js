@@ -688,15 +688,15 @@ export const descriptions = {
   "Lists the buffers of each running node, with backlog, delay and last error.":
     "列出各运行节点的缓冲区及其积压、延迟和最近错误。",
   "Returns a buffer on each running node that has it.": "返回某个缓冲区在各运行节点上的状态。",
-  "Deletes the replicated buffer of a removed bridge or web hook, with its dead letters.":
-    "删除已移除的桥接或 WebHook 的复制缓冲区及其死信。",
+  "Deletes the buffer of a removed action, bridge or web hook. Records and dead letters need yes=true.":
+    "删除已移除的动作、桥接或 WebHook 的缓冲区。有记录或死信时需要 yes=true。",
   "Lists the refused records of a buffer, the newest of each node first.": "列出缓冲区中被拒绝的记录，各节点最新的在前。",
   "Sends all refused records of a buffer again.": "重发缓冲区中所有被拒绝的记录。",
   "Turns the oldest waiting record of a buffer into a dead letter.": "将缓冲区中等待最久的记录转为死信。",
   "Turns the oldest waiting record of a rule into a dead letter.": "将规则中等待最久的记录转为死信。",
   "Turns the oldest waiting event into a dead letter.": "将等待最久的事件转为死信。",
   "Turns the oldest waiting message into a dead letter.": "将等待最久的消息转为死信。",
-  "Deletes all refused records of a buffer.": "删除缓冲区中所有被拒绝的记录。",
+  "Deletes all refused records of a buffer. It needs yes=true.": "删除缓冲区中所有被拒绝的记录。需要 yes=true。",
   "Lists the hook servers of this node with their hooks, calls and errors.": "列出本节点的钩子服务器及其钩子、调用次数和错误。",
   "Enables a hook server on this node, and tries to load it.": "在本节点启用钩子服务器，并尝试加载。",
   "Disables a hook server on this node, until the plugin is loaded again.": "在本节点停用钩子服务器，直到插件再次加载。",
@@ -833,13 +833,13 @@ export const descriptions = {
   "Unsubscribes at the other broker.": "在对端取消订阅。",
   "Lists the dead letters of the buffer bridge:NAME on one node.": "列出一个节点上缓冲区 bridge:NAME 的死信。",
   "Queues the refused messages again.": "将被拒绝的消息重新放入队列。",
-  "Deletes the refused messages.": "删除被拒绝的消息。",
+  "Deletes the refused messages. It needs yes=true.": "删除被拒绝的消息。需要 yes=true。",
   "bridges use TLS 1.2 and 1.3 with certificates and their safe cipher suites":
     "桥接使用基于证书的 TLS 1.2 和 1.3 及其安全的加密套件",
   "only bridges by Erlang RPC have batches": "只有通过 Erlang RPC 的桥接才有批次",
   "the size of the files follows from that of the queue": "文件大小由队列大小决定",
   "Posts the refused events again.": "重新发送被拒绝的事件。",
-  "Deletes the refused events.": "删除被拒绝的事件。",
+  "Deletes the refused events. It needs yes=true.": "删除被拒绝的事件。需要 yes=true。",
   "Largest payload that is retained; 0 is no limit.": "可保留的最大载荷；0 表示不限。",
   "Lifetime of a retained message that has no expiry interval of its own; 0 is forever.":
     "自身没有过期时间的保留消息的有效期；0 表示永久。",
@@ -1128,7 +1128,8 @@ export const descriptions = {
   "Lists the rules with their counters, the newest first.": "列出规则及其计数，最新的在前。",
   "Returns a rule with its counters.": "返回一条规则及其计数。",
   "Changes the given fields of a rule.": "修改规则的指定字段。",
-  "Deletes a rule and the records in its buffers.": "删除规则及其缓冲区中的记录。",
+  "Deletes a rule. Its buffers still send their records, and end when they are empty.":
+    "删除规则。其缓冲区继续发送记录，清空后消失。",
   "Sets the counters of a rule to 0.": "将规则的计数清零。",
   "Waits up to 5 s for a message or event that fits FROM of rawsql, and returns it as ctx for a test.":
     "最多等待 5 秒，取得一条符合 rawsql 中 FROM 的消息或事件，作为测试的 ctx 返回。",
@@ -1138,7 +1139,7 @@ export const descriptions = {
   "With `at_least_once` a message is acknowledged when its event is on disk, and a full buffer refuses publishers. A line `web.hook.buffer_mode` makes `best_effort` the default.":
     "选择 `at_least_once` 时，事件写入磁盘后才确认消息，缓冲区满时拒绝发布者。设置 `web.hook.buffer_mode` 后默认为 `best_effort`。",
   "Sends the refused records of a rule again.": "重新发送规则被拒绝的记录。",
-  "Deletes the refused records of a rule.": "删除规则被拒绝的记录。",
+  "Deletes the refused records of a rule. It needs yes=true.": "删除规则被拒绝的记录。需要 yes=true。",
   "Creates a resource. Fields: type, config, id, description. With test=true this node only tries to connect.":
     "创建资源。字段：type、config、id、description。带 test=true 时仅由本节点尝试连接。",
   "Lists the resources. With status=nodes each has its status on each node.": "列出资源。带 status=nodes 时包含各节点上的状态。",
@@ -1146,7 +1147,8 @@ export const descriptions = {
   "Replaces config or description of a resource. Its rules go on, and keep their waiting records.":
     "替换资源的 config 或 description；其规则继续运行，等待中的记录不会丢失。",
   "Connects a resource again on all nodes.": "在所有节点上重新连接资源。",
-  "Deletes a resource that no enabled rule uses.": "删除未被已启用规则使用的资源。",
+  "Deletes a resource that no enabled rule uses. Waiting records need yes=true.":
+    "删除未被已启用规则使用的资源。有等待中的记录时需要 yes=true。",
   "Checks a resource on this node.": "在本节点上检查资源。",
   "Lists the resources of a type.": "列出某一类型的资源。",
   "Lists the types of actions with their parameters.": "列出动作类型及其参数。",

@@ -70,8 +70,6 @@ pub struct Plan {
     pub prunes: bool,
     /// The tenants that exist after the run. `None` without a cluster.
     pub tenants: Option<BTreeSet<String>>,
-    /// The buffers from which the run could delete records.
-    pub endangered_buffers: Vec<crate::rule_engine::backlog::AtRisk>,
 }
 
 impl Plan {

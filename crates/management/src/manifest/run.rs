@@ -17,7 +17,6 @@ use super::sections::{self, accounts, acl, bans, declared, schemas, settings, te
 use super::settling::settle;
 use crate::access::records;
 use crate::refusal::run_blocking;
-use crate::rule_engine::backlog;
 use crate::settings::changes;
 use crate::settings::edits::EditRequest;
 use crate::{Admin, Code, Refusal, Requester, Result};
@@ -107,8 +106,6 @@ async fn plan_and_write(admin: &Admin, run: Run, requester: &Requester) -> Resul
         );
     }
     plan.report.changes.sort_by_key(|change| change.section);
-    progress::begin_step("looking for waiting records", 0);
-    plan.report.needs_yes.extend(backlog::losses(admin, &plan.endangered_buffers).await?.0);
     let has_removals = plan.report.changes.iter().any(|change| change.action == ChangeKind::Remove);
     if has_removals && plan.owned.is_disjoint(&plan.declared) {
         plan.report.needs_yes.push(format!("the files have none of the entries of the set {name}, so all are removed"));

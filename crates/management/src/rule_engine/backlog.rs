@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use integration::delivery::Contents;
+use integration::delivery::{Backlog, Contents};
 use tokio::time::{Instant, sleep};
 
 use super::records::Definition;
-use super::tables::{KINDS, Retired, Tables};
+use super::risk::{AtRisk, Threat};
+use super::tables::{KINDS, Retired};
 use crate::access::records;
 use crate::{Admin, Losses, Refusal, Result, Scope, query, query_table};
 
@@ -27,68 +28,28 @@ query_table! {
     "BufferContents1" Count(names: Vec<String>) -> Option<Vec<(Contents, bool)>> = |admin| count_here(admin, &names).await;
 }
 
-/// A buffer that a change could harm.
-#[derive(Clone)]
-pub struct AtRisk {
-    pub buffer: String,
-    pub threat: Threat,
-    /// True for `at_least_once`. With a Raft log, an absent member then has no records of its own.
-    pub is_replicated: bool,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Threat {
-    /// All records and dead letters are deleted.
-    Deletion,
-    DeletionOfLetters,
-    /// The records stay, but nothing sends them.
-    NoResource,
-    /// A lower limit of the age of records.
-    Age,
-    /// A lower limit of the bytes on each node.
-    Size(u64),
-    LetterSize(u64),
-}
-
 impl AtRisk {
-    /// Returns the buffers that are deleted together with a removed action.
-    pub fn with_action(tables: &Tables, retired: &Retired) -> Vec<AtRisk> {
-        let is_replicated = retired.rule.all_actions().any(|action| action.params.is_at_least_once());
-        let at_risk = |buffer| AtRisk { buffer, threat: Threat::Deletion, is_replicated };
-        tables.buffers_of(retired).into_iter().map(at_risk).collect()
-    }
-
-    /// Describes the harm, and says whether it may pass as records are sent. `waited` is the time since the first count.
-    fn describe(&self, census: &Census, waited: Duration) -> Option<(String, bool)> {
-        let (name, parts) = (&self.buffer, census.parts(&self.buffer));
-        let (records, letters) = census.totals(name);
-        let is_stuck =
-            parts.clone().any(|it| u128::from(it.own.oldest_ms.max(it.replicated.oldest_ms)) >= waited.as_millis());
+    /// Describes the harm. `waited` is the time since the first count.
+    fn describe(&self, census: &Census, waited: Duration) -> Vec<String> {
+        let (name, mut parts, (records, letters)) =
+            (&self.buffer, census.parts(&self.buffer), census.totals(&self.buffer));
+        let is_stuck = |it: &Contents| u128::from(it.own.oldest_ms.max(it.replicated.oldest_ms)) >= waited.as_millis();
         // A buffer drops records by whole files, and a little before its limit.
-        let exceeds = |limit| parts.clone().any(|it| it.own.bytes + it.own.records * RECORD_BYTES > limit / 2);
-        let text = match self.threat {
-            Threat::Deletion if records > 0 && letters > 0 => {
-                format!("{records} records and {letters} dead letters of the buffer {name} are deleted")
+        let exceeds = |it: &Contents, limit| it.own.bytes + it.own.records * RECORD_BYTES > limit / 2;
+        let (before, records, letters) = match self.threat {
+            Threat::Deletion => ("", records, letters),
+            Threat::DeletionOfLetters => ("", 0, letters),
+            Threat::Age if parts.any(is_stuck) => ("up to ", records, 0),
+            Threat::Size(limit) if parts.any(|it| exceeds(it, limit)) => ("up to ", records, 0),
+            Threat::LetterSize(limit) if parts.any(|it| it.replicated.letter_bytes > limit) => ("up to ", 0, letters),
+            Threat::NoReceiver if records > 0 => {
+                return vec![format!("the buffer {name} stops sending, with waiting records: {records}")];
             }
-            Threat::Deletion if records > 0 => format!("{records} records of the buffer {name} are deleted"),
-            Threat::Deletion | Threat::DeletionOfLetters if letters > 0 => {
-                return Some((format!("{letters} dead letters of the buffer {name} are deleted"), false));
-            }
-            Threat::LetterSize(limit) if parts.clone().any(|it| it.replicated.letter_bytes > limit) => {
-                return Some((format!("up to {letters} dead letters of the buffer {name} are deleted"), false));
-            }
-            Threat::NoResource if records > 0 => {
-                format!("{records} records of the buffer {name} are not sent until its action has a resource again")
-            }
-            Threat::Age if records > 0 && is_stuck => {
-                format!("up to {records} records of the buffer {name} are deleted")
-            }
-            Threat::Size(limit) if records > 0 && exceeds(limit) => {
-                format!("up to {records} records of the buffer {name} are deleted")
-            }
-            _ => return None,
+            _ => return Vec::new(),
         };
-        Some((text, true))
+        let losses = Losses::default().count(records, &format!("record(s) of the buffer {name}"));
+        let losses = losses.count(letters, &format!("dead letter(s) of the buffer {name}"));
+        losses.0.iter().map(|sentence| format!("{before}{sentence}")).collect()
     }
 }
 
@@ -117,21 +78,19 @@ impl Census {
             }
             let is_minority = !admin.node.has_raft_log() && census.parts(&part[0]).count() < census.silent.len();
             if is_minority || census.silent.contains(admin.node.name()) {
-                return Err(Refusal::no_quorum(
-                    "the waiting records cannot be counted without a quorum. Nothing has changed".into(),
-                ));
+                return Err(crate::losses::no_quorum());
             }
         }
         Ok(census)
     }
 
-    fn parts(&self, name: &str) -> impl Iterator<Item = &Contents> + Clone {
+    fn parts(&self, name: &str) -> impl Iterator<Item = &Contents> {
         self.by_name.get(name).into_iter().flatten().map(|(contents, _)| contents)
     }
 
     /// Returns the numbers of records and of dead letters.
     pub fn totals(&self, name: &str) -> (u64, u64) {
-        let total = |of: fn(&integration::delivery::Backlog) -> u64| {
+        let total = |of: fn(&Backlog) -> u64| {
             let replicated = self.parts(name).map(|it| of(&it.replicated)).max().unwrap_or(0);
             replicated + self.parts(name).map(|it| of(&it.own)).sum::<u64>()
         };
@@ -159,13 +118,13 @@ pub async fn losses(admin: &Admin, at_risk: &[AtRisk]) -> Result<Losses> {
     let (began, mut waited) = (Instant::now(), Duration::ZERO);
     loop {
         let census = Census::take(admin, &names).await?;
-        let found = Vec::from_iter(at_risk.iter().filter_map(|it| it.describe(&census, waited)));
-        if found.iter().any(|(_, may_pass)| *may_pass) && waited < FLOW_WAIT {
+        let mut sentences = Vec::from_iter(at_risk.iter().flat_map(|it| it.describe(&census, waited)));
+        let may_pass = |it: &AtRisk| it.threat != Threat::DeletionOfLetters && census.totals(&it.buffer).0 > 0;
+        if !sentences.is_empty() && at_risk.iter().any(may_pass) && waited < FLOW_WAIT {
             sleep(POLL).await;
             waited = began.elapsed();
             continue;
         }
-        let mut sentences = Vec::from_iter(found.into_iter().map(|(sentence, _)| sentence));
         let reaches_absent = |it: &&AtRisk| {
             matches!(it.threat, Threat::Deletion | Threat::Age | Threat::Size(_))
                 && !(it.is_replicated && admin.node.has_raft_log())

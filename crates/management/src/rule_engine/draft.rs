@@ -10,10 +10,10 @@ use platform::Clock;
 use serde_json::Value;
 use tokio::sync::OwnedMutexGuard;
 
-use super::backlog::{AtRisk, Threat};
 use super::records::{Definition, DefinitionTable, encode, to_record};
+use super::risk::{AtRisk, Threat};
+use super::store::RuleStore;
 use super::tables::{Retired, Tables, buffer_name};
-use crate::Admin;
 
 /// The way by which definitions come in. [`super::check`] has the few points in which the ways differ.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -77,9 +77,9 @@ impl InTables for SharedAction {
 
 impl Draft {
     /// Begins a change of the cluster. No other change begins on this node until [`Draft::unlock`].
-    pub async fn begin(admin: &Admin, origin: Origin) -> crate::Result<Draft> {
-        let lock = admin.rules.lock().await?;
-        let draft = Draft::new(&lock, admin.integration.engine.environment(), origin);
+    pub async fn begin(store: &RuleStore, origin: Origin) -> crate::Result<Draft> {
+        let lock = store.lock().await?;
+        let draft = Draft::new(&lock, store.engine.environment(), origin);
         Ok(Draft { lock: Some(lock), ..draft })
     }
 
@@ -173,7 +173,7 @@ impl Draft {
             let threats = [
                 (is.bytes < was.bytes).then_some(Threat::Size(is.bytes)),
                 (is.age < was.age).then_some(Threat::Age),
-                action.resource().is_some_and(&is_removed).then_some(Threat::NoResource),
+                action.resource().is_some_and(&is_removed).then_some(Threat::NoReceiver),
             ];
             let (name, is_replicated) = (buffer_name(old, action), earlier.params.is_at_least_once());
             found.extend(threats.into_iter().flatten().map(|threat| AtRisk {

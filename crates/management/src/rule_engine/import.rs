@@ -11,10 +11,10 @@ use integration::{catalog, warnings};
 use node::Node;
 use serde_json::{Value, json};
 
-use super::backlog::AtRisk;
 use super::check::Checked;
 use super::draft::{Draft, Origin};
 use super::export::{STRICT_ROW, read_resource, read_rule, read_shared_actions};
+use super::risk::AtRisk;
 use super::tables::{KINDS, Tables};
 
 /// One import of rules and resources. It works with or without a running node.

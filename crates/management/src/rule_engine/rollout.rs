@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use node::NodeEvent;
 
-use super::backlog::{self, AtRisk, Threat};
+use super::backlog;
 use super::draft::Draft;
+use super::risk::{AtRisk, Threat};
 use super::rules_file;
 use crate::access::records;
 use crate::{Admin, Consent, Result, query, query_table};

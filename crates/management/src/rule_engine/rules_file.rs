@@ -214,7 +214,7 @@ impl Declaration {
         let (node, mut obstacle) = (&admin.node, None::<String>);
         let members = members(node).await;
         loop {
-            let mut draft = Draft::begin(admin, self.origin()).await.ok()?;
+            let mut draft = Draft::begin(&admin.rules, self.origin()).await.ok()?;
             let history = History::new(node.name(), &members, node.records_of_kinds([TAKEN, READ_BY]));
             let (findings, at_risk) =
                 (self.clone().add_changes(&history, &mut draft, obstacle.as_deref()), draft.finish());
@@ -225,7 +225,7 @@ impl Declaration {
             obstacle = Some(match backlog::losses(admin, &at_risk).await {
                 Ok(losses) if losses.0.is_empty() => return Some((draft, findings)),
                 Ok(losses) => format!("with this file {}", losses.into_sentences().join(", ")),
-                Err(_) => "the waiting records cannot be counted without a quorum".to_owned(),
+                Err(_) => "there is no quorum, so the waiting records cannot be counted".to_owned(),
             });
         }
     }

@@ -13,7 +13,7 @@ use crate::refusal::{Refusal, Result};
 #[derive(Clone)]
 pub struct RuleStore {
     node: Arc<Node>,
-    engine: Arc<Engine>,
+    pub(super) engine: Arc<Engine>,
     tables: Arc<Mutex<Tables>>,
     /// Notified when the rules file has to be read again.
     pub(super) file_is_due: Arc<Notify>,

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use config::value::{byte_size, duration};
 use platform::Clock;
 use platform::log::NOTICE;
 use serde_json::json;
 use tokio::signal::unix::Signal;
 
 use super::edits::EditRequest;
-use super::report::{ChangedSetting, Fault, Faults, Outcome, Report, SettingEffect, fault_lines};
+use super::report::{Fault, Faults, Outcome, Report, SettingEffect, fault_lines};
 use super::rollout::{self, ChangeRequest};
 use crate::audit::change::{Change, Details};
 use crate::plugins::handle::{ApplyMode, SettingsJob};
-use crate::rule_engine::backlog::{self, AtRisk, Threat};
+use crate::rule_engine::backlog;
+use crate::rule_engine::risk::AtRisk;
 use crate::{Admin, Code, Consent, Losses, Refusal, Requester, Result};
 
 /// Changes values for the whole cluster, all or none. The refusal has a line for each fault.
@@ -41,29 +41,11 @@ pub async fn guarded<F: Future<Output = Outcome>>(
 
 /// Returns the data that a change would delete, from the report of its dry run.
 pub async fn losses(admin: &Admin, checked: &Report) -> Result<Losses> {
-    let mut losses = checked.expiring.unwrap_or_default().losses()?;
-    let at_risk = Vec::from_iter(checked.changes.iter().filter_map(endangered_buffer));
+    let changes = checked.changes.iter().filter(|it| it.effect != SettingEffect::Shadowed);
+    let at_risk = changes.filter_map(|it| AtRisk::by_setting(&it.name, it.old.as_deref(), it.new.as_deref()));
+    let (mut losses, at_risk) = (checked.expiring.unwrap_or_default().losses()?, Vec::from_iter(at_risk));
     losses.0.extend(backlog::losses(admin, &at_risk).await?.0);
     Ok(losses)
-}
-
-/// Returns the buffer of the web hook or of a bridge, if the change lowers its limit.
-fn endangered_buffer(ChangedSetting { name, old, new, effect, .. }: &ChangedSetting) -> Option<AtRisk> {
-    fn lowered<T: PartialOrd>(
-        old: Option<&str>,
-        new: &str,
-        read: fn(&str) -> std::result::Result<T, String>,
-    ) -> Option<T> {
-        read(new).ok().filter(|new| old.and_then(|old| read(old).ok()).is_none_or(|old| *new < old))
-    }
-    let (old, new) = (old.as_deref(), new.as_deref().filter(|_| *effect == SettingEffect::Live)?);
-    let size = || lowered(old, new, byte_size).filter(|bytes| *bytes > 0).map(Threat::Size);
-    let (buffer, threat) = match name.as_str() {
-        "web.hook.request_ttl" => ("web_hook".to_owned(), lowered(old, new, duration).map(|_| Threat::Age)?),
-        "web.hook.max_buffer_bytes" => ("web_hook".to_owned(), size()?),
-        _ => (format!("bridge:{}", name.strip_prefix("bridge.mqtt.")?.strip_suffix(".queue.max_total_size")?), size()?),
-    };
-    Some(AtRisk { buffer, threat, is_replicated: false })
 }
 
 pub async fn edit_settings(admin: &Admin, request: EditRequest, requester: Requester, mode: ApplyMode) -> Outcome {

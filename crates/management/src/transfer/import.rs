@@ -28,8 +28,9 @@ use super::{Accounts, Job, Progress, TenantChoice, import_failed, refusal, uploa
 use crate::manifest::owners::Owners;
 use crate::plugins::handle::ApplyMode;
 use crate::refusal::run_blocking;
-use crate::rule_engine::backlog::{self, AtRisk};
+use crate::rule_engine::backlog;
 use crate::rule_engine::import::RuleImport;
+use crate::rule_engine::risk::AtRisk;
 use crate::settings::changes::{self, edit_settings};
 use crate::settings::edits::EditRequest;
 use crate::settings::history::lenient_identity_check;

@@ -17,9 +17,10 @@ use crate::manifest::owners::{EntryKey, Section};
 use crate::manifest::plan::{Plan, differing};
 use crate::manifest::{concealed, progress};
 use crate::refusal::{Mistake, run_blocking};
-use crate::rule_engine::backlog::AtRisk;
+use crate::rule_engine::backlog;
 use crate::rule_engine::check::Checked;
 use crate::rule_engine::draft::{Draft, Origin};
+use crate::rule_engine::risk::AtRisk;
 use crate::rule_engine::rollout;
 use crate::rule_engine::secrets::{mask_resource_secrets, mask_rule_secrets};
 use crate::rule_engine::tables::Tables;
@@ -54,7 +55,7 @@ pub fn check(mut entries: Entries<'_>, plan: &mut Plan) {
 pub async fn plan(admin: &Admin, mut entries: Entries<'_>, plan: &mut Plan) -> crate::Result<Writes> {
     let uncompiled = std::mem::take(&mut entries.schemas);
     let compiled = run_blocking(move || schemas::compile(uncompiled)).await?;
-    let (mut rules, mut schemas) = (Draft::begin(admin, Origin::Manifest).await?, SchemaDraft::new(&admin.node));
+    let (mut rules, mut schemas) = (Draft::begin(&admin.rules, Origin::Manifest).await?, SchemaDraft::new(&admin.node));
     rules.unlock();
     let dialect = if admin.node.settings().rule_engine.is_extended { Dialect::Extended } else { Dialect::Classic };
     entries.add_rules(&mut rules, &[dialect], &compiled, plan);
@@ -64,7 +65,11 @@ pub async fn plan(admin: &Admin, mut entries: Entries<'_>, plan: &mut Plan) -> c
         schemas::check_names(&schemas, index, &table.by_id[&entry.id], plan);
     }
     let at_risk = rules.finish();
-    plan.endangered_buffers.extend(at_risk.iter().cloned());
+    if plan.problems.is_empty() {
+        progress::begin_step("looking for waiting records", 0);
+        let losses = backlog::losses(admin, &at_risk).await?;
+        plan.report.needs_yes.extend(losses.0);
+    }
     Ok(Writes { rules, schemas, at_risk })
 }
 
