@@ -109,9 +109,15 @@ impl Field {
                 // Adds the unit, so that EMQ X 4.4 reads the same duration.
                 let with_unit = text.and_then(parse_unitless_seconds).map(|seconds| format!("{seconds}s").into());
                 let checked = with_unit.or_else(|| same(text.and_then(parse_duration).is_some()));
+                let typed = || Some(format!("{}ms", config::human::age(text?).ok()?.as_nanos().div_ceil(1_000_000)));
+                let checked = checked.or_else(|| typed().filter(|it| parse_duration(it).is_some()).map(Value::from));
                 (checked, "a time such as 5s, up to a year".into())
             }
-            FieldKind::Bytes => (same(text.and_then(parse_byte_size).is_some()), "a size such as 256MB".into()),
+            FieldKind::Bytes => {
+                // Other spellings are stored as bytes, which EMQ X 4.4 and release 0.6 can read.
+                let typed = || Some(config::human::size(text?).ok()?.to_string().into());
+                (same(text.and_then(parse_byte_size).is_some()).or_else(typed), "a size such as 256MB".into())
+            }
             FieldKind::Choice(words) => {
                 let word = words.iter().find(|word| text.is_some_and(|text| word.eq_ignore_ascii_case(text.trim())));
                 (word.map(|word| Value::from(*word)), format!("one of {}", words.join(", ")))
@@ -339,6 +345,13 @@ mod tests {
         assert_eq!(json!(params), json!({"url": "u", "pool": 2, "tls": true, "method": "PUT", "x": 1}));
         let all = params.complete(FIELDS).unwrap();
         assert_eq!((all.bytes("size"), all.text("wait")), (1024, "5s"));
+    }
+
+    #[test]
+    fn typed_ages_and_sizes_are_stored_in_the_form_of_4_4() {
+        let params = checked(json!({"url": "u", "wait": "2 minutes", "size": "1.5 KiB"})).unwrap();
+        assert_eq!(json!(params), json!({"url": "u", "wait": "120000ms", "size": "1536"}));
+        assert!(checked(json!({"url": "u", "wait": "2 years"})).is_err());
     }
 
     #[test]

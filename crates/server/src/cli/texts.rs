@@ -116,7 +116,7 @@ Writes DIR/clients/NAME.pem and NAME.key for each name. The first run makes the 
 DIR is that of `emqx init --secure`, or a new directory.
 
   --names FILE                further names, one in each line
-  --days N                    their validity; 730 without this option
+  --days N                    their validity, or an age such as 2y; 730 without this option
   --renew                     also for names that have a certificate. The old files stay as NAME.pem.old1 and so on
   --rsa                       make RSA keys
   --cacert FILE --cakey FILE  sign with this CA instead

@@ -36,10 +36,14 @@ pub(in crate::cli) fn issue(words: &[String]) -> Result<String, String> {
     let (dir, given) =
         plain.split_first().ok_or_else(|| refused("Name a directory and the clients: DIR pump-7".into()))?;
     let (dir, names) = (Path::new(dir), read_names(given, options.get("--names").copied()).map_err(refused)?);
-    let days = options
-        .get("--days")
-        .map_or(Some(HOST_DAYS), |text| text.parse().ok().filter(|days| (1..=DAYS_MAX).contains(days)));
-    let days = days.ok_or_else(|| refused(format!("--days is a number from 1 to {DAYS_MAX}")))?;
+    let read_days = |text: &str| match text.parse() {
+        Ok(days) => Ok(days),
+        Err(_) => config::human::age(text).map(|age| age.as_secs().div_ceil(86_400) as u32),
+    };
+    let days = options.get("--days").map_or(Ok(HOST_DAYS), |text| read_days(text));
+    let wrong = |cause: String| refused(format!("--days is a number from 1 to {DAYS_MAX}{cause}"));
+    let days = days.map_err(|cause| wrong(format!(": {cause}")))?;
+    let days = Some(days).filter(|days| (1..=DAYS_MAX).contains(days)).ok_or_else(|| wrong(String::new()))?;
     let own = match (options.get("--cacert"), options.get("--cakey")) {
         (Some(cert), Some(key)) => Some(Identity::read_authority(Path::new(cert), Path::new(key)).map_err(refused)?),
         (None, None) => None,
