@@ -168,6 +168,7 @@ nav:
           - reference/details/stomp.md
           - reference/details/tenants.md
           - reference/details/troubleshooting.md
+          - reference/details/units.md
   - 中文:
       - guide/cluster.zh.md
       - guide/discovery.zh.md

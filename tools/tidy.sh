@@ -37,10 +37,11 @@ node: mqtt cluster consensus broker control store config platform net auth disco
 observe: mqtt cluster broker store config platform net auth node
 integration: mqtt cluster broker schemas rules pipeline store config platform net connectors auth node
 gateways: mqtt broker protocols config platform net auth node
+streaming: mqtt broker config platform node observe
 dashboard:
-management: mqtt cluster broker config platform net auth security sso discovery emqx4 emqx5 node observe schemas rules integration protocols gateways
-admin: management mqtt cluster broker config platform net auth security sso discovery emqx4 emqx5 dashboard node observe schemas rules integration protocols gateways
-server: mqtt cluster consensus broker control store config platform net auth security discovery emqx4 emqx5 mosquitto node observe management admin integration gateways
+management: mqtt cluster broker config platform net auth security sso discovery emqx4 emqx5 node observe schemas rules integration protocols gateways streaming
+admin: management mqtt cluster broker config platform net auth security sso discovery emqx4 emqx5 dashboard node observe schemas rules integration protocols gateways streaming
+server: mqtt cluster consensus broker control store config platform net auth security discovery emqx4 emqx5 mosquitto node observe management admin integration gateways streaming
 sim: mqtt cluster consensus broker control config pipeline
 instruction-count: mqtt broker
 bench: instruction-count mqtt cluster broker store config platform server

@@ -364,9 +364,9 @@ GET queues
 GET queues/q
 GET queues/q/dead_letters
 POST queues/q/dead_letters/resend
-DELETE queues/q/dead_letters
-DELETE queues/q
-DELETE streams/s
+DELETE queues/q/dead_letters?yes=true
+DELETE queues/q?yes=true
+DELETE streams/s?yes=true
 GET payload_schemas
 GET payload_schemas/p
 DELETE payload_schemas/p

@@ -26,6 +26,7 @@ mod sessions;
 mod settings;
 mod stalls;
 mod stopping;
+mod stream_changes;
 mod streams;
 mod switching;
 mod time;

@@ -131,7 +131,6 @@ impl Service {
             boxed_local(crate::api::tenant_usage::run_exchange(admin.clone())),
             boxed_local(crate::api::tenant_usage::run_saving(admin.clone())),
             boxed_local(management::queue_view::lag::run(node.clone(), admin.metrics.clone())),
-            boxed_local(management::streams::service::start(node.clone(), &admin.metrics)),
             boxed_local(admin.stalls.clone().run(admin.clone())),
             boxed_local(census::count_sessions(node.clone(), admin.integration.clone())),
             boxed_local(census::apply_limits(node.clone())),

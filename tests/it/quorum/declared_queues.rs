@@ -156,8 +156,11 @@ fn a_refused_or_too_large_job_is_a_dead_letter_at_once_and_can_be_deleted() {
         [&all[0]["cause"], &all[1]["cause"]],
         ["its worker refused it with 0x99", "it exceeds the maximum packet size of its worker"]
     );
+    ctl(&nodes[0], "queues dead-letters print delete").has("2 dead letters of the queue print are deleted").fails();
+    ctl(&nodes[0], "queues delete print").has("2 dead letters of the queue print are deleted").fails();
     let delete = format!("queues dead-letters print delete --id {}", all[0]["id"].as_str().unwrap());
-    ctl(&nodes[0], &delete).has("deleted: 1").ok();
+    ctl(&nodes[0], &delete).has("1 dead letter of the queue print is deleted").fails();
+    ctl(&nodes[0], &format!("{delete} --yes")).has("deleted: 1").ok();
     ctl(&nodes[0], &delete).has("no dead letter has this id").fails();
     assert_eq!(Vec::from_iter(letters(&nodes[0]).iter().map(|it| it["id"].clone())), [all[1]["id"].clone()]);
 }
@@ -212,7 +215,7 @@ fn workers_that_could_lose_jobs_need_the_option() {
 fn a_deleted_queue_is_an_ordinary_group_and_a_new_one_of_its_name_is_empty() {
     let nodes = with_queue(3, "");
     give(&nodes[1], 1..=3);
-    ctl(&nodes[2], "queues delete print").has("--yes").fails();
+    ctl(&nodes[2], "queues delete print").has("--yes").has("3 jobs of the queue print").fails();
     ctl(&nodes[2], "queues delete print --yes").ok();
     assert_eq!(nodes[2].client("employer").publish_with("jobs/a", "nobody", 1, false, vec![]), 0x10);
     ctl(&nodes[2], "queues create print jobs/#").ok();
@@ -230,7 +233,9 @@ fn bad_input_gets_its_cause_and_changes_nothing() {
         ("create new t/#/x", "must be a topic filter"),
         ("create new $share/g/t", "without $share/"),
         ("create new t --tenant nobody", "there is no tenant nobody"),
-        ("update print --ack-timeout 30", "a time of whole seconds"),
+        ("update print --ack-timeout 30", "needs a unit"),
+        ("update print --ack-timeout 1500ms", "a time of whole seconds"),
+        ("update print --ack-timeout 6M", "minutes or months"),
         ("update print --max-deliveries 0", "from 1 to 100"),
         ("update print --max-bytes 5", "from 1MB"),
         ("update other --max-jobs 5", "there is no queue other"),

@@ -39,7 +39,7 @@ fn user_property(message: &Publish, name: &str) -> Option<String> {
 }
 
 /// Text that does not compress.
-fn noise(seed: u64, len: usize) -> String {
+pub fn noise(seed: u64, len: usize) -> String {
     let states = std::iter::successors(Some(seed), |n| Some(n.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1)));
     states.skip(2).take(len).map(|n| char::from(b'0' + (n >> 58) as u8)).collect()
 }
@@ -150,7 +150,7 @@ fn trimming_passes_an_absent_reader_which_is_told_of_the_gap() {
         None
     );
 
-    ctl(&nodes[0], "streams update meters --max-age 1s").ok();
+    ctl(&nodes[0], "streams update meters --max-age 1s --yes").ok();
     until("all messages are too old", || state(&nodes[0])["messages"] == 0);
     until("age raises no alarm", || !has_alarm(&nodes[0], "stream_cut/meters"));
 }

@@ -11,13 +11,13 @@ use broker::streams::catalog::Catalog;
 use broker::{ConnInfo, Pressure};
 use config::Zone;
 use management::Admin;
-use management::streams::log::declarations;
 use mqtt::packet::Connect;
 use mqtt::session::check_publish;
 use mqtt::{Properties, QoS, Reason, Version, tenant};
 use node::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use streaming::records::declarations;
 
 use super::clients::ListClients;
 use crate::rest::{

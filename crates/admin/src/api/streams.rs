@@ -5,31 +5,29 @@ pub(crate) mod messages;
 use broker::streams::declaration::{Declaration, Kind};
 use broker::streams::log::Status;
 use management::Admin;
-use management::streams::changes;
+use management::manifest::settling::settle;
 use management::streams::entries::{Entry, QueueEntry, StreamEntry};
-use management::streams::log::{NodeLog, Overview, declarations, record_of};
+use management::streams::writer::Writer;
 use mqtt::tenant;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
-use tokio::sync::Mutex;
+use streaming::records::{declarations, record_of};
+use streaming::{NodeLog, Overview};
 
 use self::messages::{HistoryPage, LetterCount, LetterPage, dead_letters, history, remove_letters};
 use crate::rest::answer::Done;
 use crate::rest::request::parse_item;
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
 
-/// Locked between the check of a change and its write.
-static TURN: Mutex<()> = Mutex::const_new(());
-
 pub(super) const STREAMS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/streams" [Tenants] list(Kind::Stream), "Lists the streams with their sizes." -> Vec<StreamState>;
     POST "/api/v4/streams" [Tenants] create(Kind::Stream), "Creates a stream. Fields: name, filter, max_age, max_bytes, overflow." (StreamEntry) -> StreamState;
     GET "/api/v4/streams/{name}" [Tenants] show(Kind::Stream), "Returns a stream." -> StreamState;
-    PUT "/api/v4/streams/{name}" [Tenants] update(Kind::Stream), "Changes the given limits of a stream. Lower ones delete its oldest messages." (StreamEntry) -> StreamState;
-    DELETE "/api/v4/streams/{name}" [Tenants] delete(Kind::Stream), "Deletes a stream with its messages." -> Done;
-    GET "/api/v4/streams/{name}/messages" [Tenants] history, "Reads the messages of a filter. `from` and `until` are microseconds since 1970, or ages such as `-2h`." -> HistoryPage where ["filter", "from", "until", "limit", "payload", "truncate"];
+    PUT "/api/v4/streams/{name}" [Tenants] update(Kind::Stream), "Changes the given limits of a stream. If that deletes messages, it needs `yes=true`." (StreamEntry) -> StreamState;
+    DELETE "/api/v4/streams/{name}" [Tenants] delete(Kind::Stream), "Deletes a stream. With messages it needs `yes=true`." -> Done;
+    GET "/api/v4/streams/{name}/messages" [Tenants] history, "Reads the messages of a filter. `from` and `until` are times such as `-2h` or `2027-01-31T12:00:00Z`, or positions." -> HistoryPage where ["filter", "from", "until", "limit", "payload", "truncate"];
 };
 
 pub(super) const QUEUES: &[Endpoint] = endpoint_table! {
@@ -37,10 +35,10 @@ pub(super) const QUEUES: &[Endpoint] = endpoint_table! {
     POST "/api/v4/queues" [Tenants] create(Kind::Queue), "Declares a queue. Fields: name, filter, ack_timeout, max_deliveries, max_jobs, max_bytes, allow_clean." (QueueEntry) -> QueueState;
     GET "/api/v4/queues/{name}" [Tenants] show(Kind::Queue), "Returns a declared queue." -> QueueState;
     PUT "/api/v4/queues/{name}" [Tenants] update(Kind::Queue), "Changes the given limits of a declared queue." (QueueEntry) -> QueueState;
-    DELETE "/api/v4/queues/{name}" [Tenants] delete(Kind::Queue), "Deletes a declared queue with its waiting jobs and dead letters." -> Done;
+    DELETE "/api/v4/queues/{name}" [Tenants] delete(Kind::Queue), "Deletes a declared queue. With jobs or dead letters it needs `yes=true`." -> Done;
     GET "/api/v4/queues/{name}/dead_letters" [Tenants] dead_letters, "Lists the dead letters, the oldest first. `after` is the id of the last one of the previous page." -> LetterPage where ["after", "limit", "payload", "truncate"];
     POST "/api/v4/queues/{name}/dead_letters/resend" [Tenants] remove_letters(true), "Makes all dead letters jobs again, or that of `id`." -> LetterCount where ["id"];
-    DELETE "/api/v4/queues/{name}/dead_letters" [Tenants] remove_letters(false), "Deletes all dead letters, or that of `id`." -> LetterCount where ["id"];
+    DELETE "/api/v4/queues/{name}/dead_letters" [Tenants] remove_letters(false), "Deletes all dead letters, or that of `id`. It needs `yes=true`." -> LetterCount where ["id"];
 };
 
 /// The numbers are null while the Raft log does not answer.
@@ -110,28 +108,36 @@ fn state_of(declaration: &Declaration, overview: &Overview) -> Value {
     }
 }
 
-async fn overview(admin: &Admin) -> Overview {
-    Overview::take(&NodeLog(admin.node.clone())).await
+/// Returns the states of some streams or queues, and a warning if this node has no quorum.
+async fn states(admin: &Admin, all: &[Declaration]) -> (Vec<Value>, Vec<String>) {
+    let overview = Overview::of(&NodeLog(admin.node.clone()), all.iter().map(Declaration::id).collect()).await;
+    let warning = "this node has no quorum, so its streams, queues and their numbers may be out of date";
+    let warnings = Vec::from_iter((admin.node.has_raft_log() && overview.may_be_stale()).then(|| warning.to_owned()));
+    (all.iter().map(|it| state_of(it, &overview)).collect(), warnings)
+}
+
+fn id_of(kind: Kind, request: &Request) -> String {
+    kind.id(&request.namespace.qualify(&request.path_part("name")))
+}
+
+fn not_found(kind: Kind, request: &Request) -> Refusal {
+    Refusal::not_found(format!("there is no {} {}", kind.word(), request.path_part("name")))
 }
 
 fn find(admin: &Admin, kind: Kind, request: &Request) -> Result<Declaration> {
-    let name = request.path_part("name");
-    let found = record_of(&admin.node, kind, &request.namespace.qualify(&name)).declaration;
-    found.ok_or_else(|| Refusal::not_found(format!("there is no {} {name}", kind.word())))
+    record_of(&admin.node, &id_of(kind, request)).declaration.ok_or_else(|| not_found(kind, request))
 }
 
 async fn list(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     let mut all = declarations(&admin.node);
     all.retain(|it| it.kind() == kind && request.namespace.includes(tenant::of(&it.name)));
-    if all.is_empty() {
-        return Answer::data(&[0; 0]);
-    }
-    let overview = overview(admin).await;
-    Answer::data(&Vec::from_iter(all.iter().map(|it| state_of(it, &overview))))
+    let (states, warnings) = states(admin, &all).await;
+    Ok(Answer::data(&states)?.with_warnings(&warnings))
 }
 
 async fn show(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
-    Answer::data(&state_of(&find(admin, kind, &request)?, &overview(admin).await))
+    let (states, warnings) = states(admin, &[find(admin, kind, &request)?]).await;
+    Ok(Answer::data(&states[0])?.with_warnings(&warnings))
 }
 
 fn to_declaration(kind: Kind, fields: Value) -> Result<Declaration> {
@@ -141,39 +147,50 @@ fn to_declaration(kind: Kind, fields: Value) -> Result<Declaration> {
 }
 
 async fn create(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
-    let (fields, _turn) = (super::tenants::body_with_owner(admin, &request)?, TURN.lock().await);
-    let new = to_declaration(kind, fields)?;
-    if record_of(&admin.node, kind, &new.name).declaration.is_some() {
+    let new = to_declaration(kind, super::tenants::body_with_owner(admin, &request)?)?;
+    let writer = Writer::open(&admin.node, vec![new.id()]).await;
+    if writer.find(&new.id()).is_some() {
         let why = format!("the {} {} exists already", kind.word(), tenant::device_name(&new.name));
         return Err(Refusal::new(Code::BadRequest, "already_exists", why));
     }
-    put(admin, &new, &request).await
+    put(admin, writer, new, &request).await
+}
+
+/// Opens the writer for the stream or queue that the path names.
+async fn open(admin: &Admin, kind: Kind, request: &Request) -> Result<(Writer, Declaration)> {
+    let id = id_of(kind, request);
+    let writer = Writer::open(&admin.node, vec![id.clone()]).await;
+    if admin.node.has_raft_log() {
+        writer.require_quorum()?;
+    }
+    let old = writer.find(&id).cloned().ok_or_else(|| not_found(kind, request))?;
+    Ok((writer, old))
 }
 
 async fn update(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
-    let (_turn, old) = (TURN.lock().await, find(admin, kind, &request)?);
+    let (writer, old) = open(admin, kind, &request).await?;
     let mut fields = Entry::from_declaration(&old).fields();
     request.body::<Map<String, Value>>()?.into_iter().for_each(|(name, value)| fields[name] = value);
     let new = to_declaration(kind, fields)?;
     if new.name != old.name {
         return Err(Refusal::bad_parameter("the name and the tenant cannot change"));
     }
-    put(admin, &new, &request).await
+    put(admin, writer, new, &request).await
 }
 
-async fn put(admin: &Admin, new: &Declaration, request: &Request) -> Result<Answer> {
-    let node = &admin.node;
-    changes::check(node, new, &declarations(node)).map_err(|(_, why)| Refusal::bad_parameter(why))?;
-    changes::put(node, new).await?;
-    let warning = changes::disk_warning(node, &declarations(node)).filter(|_| request.namespace.is_platform());
-    let stored = record_of(node, new.kind(), &new.name).declaration;
-    Ok(Answer::data(&state_of(stored.as_ref().unwrap_or(new), &overview(admin).await))?
-        .with_warnings(warning.as_slice()))
+async fn put(admin: &Admin, mut writer: Writer, new: Declaration, request: &Request) -> Result<Answer> {
+    writer.put(new.clone());
+    let warning = writer.disk_warning().filter(|_| request.namespace.is_platform());
+    writer.write(request.consent()).await?;
+    // The next subscription may reach any node.
+    settle(admin, Vec::new()).await?;
+    let (states, _) = states(admin, &[record_of(&admin.node, &new.id()).declaration.unwrap_or(new)]).await;
+    Ok(Answer::data(&states[0])?.with_warnings(warning.as_slice()))
 }
 
 async fn delete(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
-    let (_turn, old) = (TURN.lock().await, find(admin, kind, &request)?);
-    changes::delete(&admin.node, &old).await?;
-    tracing::warn!(name = old.name, "A {} is deleted with its messages", kind.word());
+    let (mut writer, old) = open(admin, kind, &request).await?;
+    writer.delete(&old.id());
+    writer.write(request.consent()).await?;
     Answer::ok()
 }

@@ -65,7 +65,7 @@ pub fn check(mut manifest: Manifest) -> Plan {
     acl::check(&manifest.acl, &mut plan);
     bans::check(&manifest.bans, &mut plan);
     accounts::check(&manifest.accounts, &manifest.api_keys, &mut plan);
-    declared::check(&manifest.queues, &manifest.streams, &mut plan);
+    declared::check(&manifest.queues, &manifest.streams, &manifest.tenants, &mut plan);
     let Manifest { resources, rules, schemas, settings, .. } = manifest;
     sections::rules::check(Entries { resources: &resources, rules: &rules, schemas, settings: &settings }, &mut plan);
     plan
@@ -157,8 +157,8 @@ async fn plan_sections(admin: &Admin, manifest: Manifest, requester: &Requester,
     let (acl, bans) = (acl::plan(node, &manifest.acl, plan), bans::plan(admin, &manifest.bans, plan).await);
     let checked = accounts::declare(&manifest.accounts, &manifest.api_keys, plan);
     let accounts = accounts::plan(admin, checked, requester, plan).await?;
-    let checked = declared::check(&manifest.queues, &manifest.streams, plan);
-    let declared = declared::plan(node, checked, plan).await;
+    let checked = declared::check_entries(&manifest.queues, &manifest.streams, plan);
+    let declared = declared::plan(node, checked, &manifest.tenants, plan).await?;
     let Manifest { resources, rules, schemas, settings: values, .. } = manifest;
     let entries = Entries { resources: &resources, rules: &rules, schemas, settings: &values };
     let rules = sections::rules::plan(admin, entries, plan).await?;
@@ -182,7 +182,7 @@ async fn write_sections(
     }
     // The first message of a new user finds its rules, and its rights.
     rules.write(admin, yes.into()).await?;
-    declared.write(node).await?;
+    declared.write(yes.into()).await?;
     progress::begin_step("ACL rules and bans", 0);
     acl.write(node).await?;
     bans.write(node).await?;

@@ -1,7 +1,7 @@
 //! A stream or a queue as the REST API, manifests and exports have it.
 
 use broker::streams::declaration::{Declaration, QueueTerms, StreamTerms, Terms};
-use config::AUTO_BYTES;
+use config::{AUTO_BYTES, human};
 use mqtt::tenant;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -167,23 +167,19 @@ impl QueueEntry {
     }
 }
 
-/// A number without a unit is refused: it could mean seconds or milliseconds, and a wrong guess would delete messages.
 fn seconds(field: &'static str, text: &Option<String>, default: &str) -> Result<u32, Mistake> {
-    let text = text.as_deref().unwrap_or(default);
-    if ["0", "0s"].contains(&text) {
-        return Ok(0);
-    }
-    let time = config::value::duration(text).ok();
-    let secs = time.filter(|it| it.subsec_nanos() == 0).and_then(|it| it.as_secs().try_into().ok());
-    secs.ok_or_else(|| (field, format!("{field} must be a time of whole seconds, such as {default}, or 0")))
+    let time = human::age(text.as_deref().unwrap_or(default)).map_err(|cause| (field, format!("{field}: {cause}")))?;
+    let secs = u32::try_from(time.as_secs()).ok().filter(|_| time.subsec_nanos() == 0);
+    secs.ok_or_else(|| {
+        (field, format!("{field} must be a time of whole seconds up to 136 years, such as {default}, or 0"))
+    })
 }
 
 fn bytes(text: &Option<String>) -> Result<u64, Mistake> {
     let Some(text) = text.as_deref().filter(|text| *text != "auto") else { return Ok(AUTO_BYTES) };
-    let size = config::value::byte_size(text).ok();
-    let why =
-        || ("max_bytes", format!("max_bytes must be auto, or a size in MB or GB, from 1MB to {}GB", BYTES_MAX >> 30));
-    size.filter(|size| (BYTES_MIN..=BYTES_MAX).contains(size)).ok_or_else(why)
+    let size = human::size(text).map_err(|cause| ("max_bytes", format!("max_bytes: {cause}")))?;
+    let why = || ("max_bytes", format!("max_bytes must be auto, or a size from 1MB to {}TB", BYTES_MAX >> 40));
+    (BYTES_MIN..=BYTES_MAX).contains(&size).then_some(size).ok_or_else(why)
 }
 
 fn size_text(bytes: u64) -> Option<String> {

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use emqx4::{ImportedData, Record};
+use auth::Tenant;
 use node::{Node, RecordSnapshot};
 use serde_json::{Value, json};
-use tokio::runtime::Handle;
+use streaming::records::{DECLARED, decode_records};
 
-use super::changes::{check, record_for};
 use super::entries::Entry;
-use super::log::{DECLARED, NodeLog, Overview, declarations, decode_records, record_write};
+use super::writer::{Writer, check_tenant_limit};
+use crate::Consent;
+use crate::transfer::import::Imported;
 
 /// Returns the entries of all or of one tenant, by the ids of their records.
 pub fn rows(snapshot: &RecordSnapshot, tenant: Option<&str>) -> BTreeMap<String, Value> {
@@ -19,39 +20,60 @@ pub fn rows(snapshot: &RecordSnapshot, tenant: Option<&str>) -> BTreeMap<String,
     own.map(|it| (it.id()[1..].to_owned(), json!(Entry::from_declaration(&it)))).collect()
 }
 
-/// Adds the records of those that the cluster lacks. An older limit could delete messages, so the others stay as they are. This blocks.
-pub fn add_records(
-    node: &Arc<Node>,
-    own: &mut crate::transfer::reader::OwnSections,
-    data: &mut ImportedData,
-) -> Result<(), String> {
-    let (mut all, rows, tenants) = (declarations(node), std::mem::take(&mut own.streams), &own.tenants);
-    let overview = (!rows.is_empty()).then(|| Handle::current().block_on(Overview::take(&NodeLog(node.clone()))));
-    for (id, row) in rows {
-        let entry = serde_json::from_value::<Entry>(row).map_err(|why| format!("the {id}: {why}"))?;
-        let new = entry.to_declaration().map_err(|(_, why)| format!("the {id}: {why}"))?;
-        if new.id()[1..] != id || mqtt::tenant::of(&new.name).is_some_and(|name| !tenants.contains_key(name)) {
-            return Err(format!("the {id} has another name, or the file lacks its tenant"));
-        } else if let Some(old) = all.iter().find(|old| old.id() == new.id()) {
-            if (&old.filter, old.terms) != (&new.filter, new.terms) {
-                let kind = "streams and queues (they exist with another filter or other limits)";
-                data.others.entry(kind.to_owned()).or_default().insert(id);
+/// The streams and queues of a file that the cluster lacks. An older limit could delete messages, so the others stay as they are.
+#[derive(Default)]
+pub struct ImportPlan {
+    writer: Option<Writer>,
+    /// The cause and the name of each one that is not imported.
+    skipped: Vec<(String, String)>,
+}
+
+impl ImportPlan {
+    /// Checks the rows of a file, and the limits that its tenants get. It writes nothing.
+    pub async fn new(
+        node: &Arc<Node>,
+        rows: BTreeMap<String, Value>,
+        tenants: &BTreeMap<String, Tenant>,
+    ) -> Result<ImportPlan, String> {
+        for (name, tenant) in tenants {
+            let checked = check_tenant_limit(node, name, tenant.limits.max_stored_bytes, None);
+            checked.map_err(|(_, why)| format!("the tenant {name}: {why}"))?;
+        }
+        let (mut plan, mut all) = (ImportPlan::default(), Vec::new());
+        for (id, row) in rows {
+            let entry = serde_json::from_value::<Entry>(row).map_err(|why| format!("the {id}: {why}"))?;
+            let new = entry.to_declaration().map_err(|(_, why)| format!("the {id}: {why}"))?;
+            if new.id()[1..] != id || mqtt::tenant::of(&new.name).is_some_and(|name| !tenants.contains_key(name)) {
+                return Err(format!("the {id} has another name, or the file lacks its tenant"));
             }
-            continue;
+            all.push(new);
         }
-        let obstacle = overview.as_ref().and_then(|it| it.obstacle(node)).map(str::to_owned);
-        if let Some(why) = obstacle.or_else(|| Some(check(node, &new, &all).err()?.1)) {
-            data.others.entry(format!("streams and queues ({why})")).or_default().insert(id);
-            continue;
+        if all.is_empty() {
+            return Ok(plan);
         }
-        let (key, value) = record_write(&new.id(), Some(&record_for(node, &new)));
-        data.more_records.push(Record {
-            kind: "streams and queues",
-            key,
-            value: value.unwrap_or_default(),
-            written_at: 0,
-        });
-        all.push(new);
+        let mut writer = Writer::open(node, all.iter().map(|it| it.id()).collect()).await;
+        tenants.iter().for_each(|(name, tenant)| writer.assume_tenant(name, tenant.limits.max_stored_bytes));
+        let mut skip =
+            |id: &str, why: &str| plan.skipped.push((format!("streams and queues ({why})"), id[1..].to_owned()));
+        for new in all {
+            match writer.find(&new.id()) {
+                Some(old) if (&old.filter, old.terms) == (&new.filter, new.terms) => {}
+                Some(_) => skip(&new.id(), "they exist with another filter or other limits"),
+                None => writer.put(new),
+            }
+        }
+        writer.take_mistakes().iter().for_each(|(id, (_, why))| skip(id, why));
+        Ok(ImportPlan { writer: Some(writer), ..plan })
     }
-    Ok(())
+
+    /// Creates them, and notes the outcome. A failure does not stop the rest of the import.
+    pub async fn write(self, done: &mut Imported) {
+        self.skipped.into_iter().for_each(|(kind, name)| done.skip(&kind, [name]));
+        let Some(writer) = self.writer else { return };
+        let count = writer.edit_count();
+        match writer.write(Consent::Missing).await {
+            Ok(()) => done.count("streams and queues", count),
+            Err(why) => done.skip("streams and queues", [why.message]),
+        }
+    }
 }

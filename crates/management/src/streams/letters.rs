@@ -1,10 +1,12 @@
 //! The dead letters of a declared queue. Each session group has those of its own workers.
 
 use broker::replica::SessionGroup;
+use broker::streams::declaration::Declaration;
 use broker::streams::log::{Change, Excerpt, Item, Log, Wanted};
+use streaming::{NodeLog, Overview};
 
-use super::log::NodeLog;
-use crate::{Refusal, Result};
+use super::writer::deleted;
+use crate::{Consent, Losses, Refusal, Result};
 
 /// Number of dead letters that one request to the Raft log removes.
 const STEP: usize = 1_000;
@@ -52,8 +54,34 @@ pub async fn list(log: &NodeLog, id: &str, after: LetterId, limit: usize) -> Res
     Ok((all, has_more))
 }
 
+/// The fate of dead letters.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Removal {
+    Resend,
+    Delete(Consent),
+}
+
 /// Resends or deletes one dead letter, or all that exist now. Returns their number.
-pub async fn remove(log: &NodeLog, id: &str, only: Option<LetterId>, resends: bool) -> Result<usize> {
+pub async fn remove(log: &NodeLog, queue: &Declaration, only: Option<LetterId>, removal: Removal) -> Result<usize> {
+    let (id, resends, no_quorum) =
+        (&queue.id(), removal == Removal::Resend, |why: &str| Refusal::no_quorum(why.to_owned()));
+    streaming::await_quorum(&log.0).await.map_err(no_quorum)?;
+    if removal == Removal::Delete(Consent::Missing) {
+        let count = match only {
+            Some(only) => {
+                let group = SessionGroup::from_index(only.1).filter(|it| log.groups().contains(*it));
+                let first = if let Some(group) = group { read(log, group, id, only.0, 1).await? } else { None };
+                first.is_some_and(|it| it.items.first().is_some_and(|item| item.id.position == only.0)).into()
+            }
+            None => {
+                let overview = Overview::of(log, vec![id.clone()]).await.complete().map_err(no_quorum)?;
+                overview.parts(queue).into_iter().flatten().map(|it| it.head.count).sum()
+            }
+        };
+        // Without any, a letter that comes meanwhile must stay too.
+        let losses = Losses(Vec::from_iter((count > 0).then(|| deleted(count, "dead letter", queue))));
+        return losses.allow(Consent::Missing).map(|()| 0);
+    }
     let mut count = 0;
     for group in Vec::from_iter(log.groups().iter().filter(|group| only.is_none_or(|it| it.1 == group.index()))) {
         let (mut from, mut end) = only.map_or((0, u64::MAX), |it| (it.0, it.0.saturating_add(1)));

@@ -1,9 +1,7 @@
-//! Streams and declared queues (ADR 0155): their definitions, the changes of operators, and the thread that serves them.
+//! Streams and declared queues (ADR 0155): their entries, and the changes of operators. The crate `streaming` serves them.
 
-pub mod changes;
 pub mod entries;
 pub mod export;
 pub mod letters;
-pub mod log;
-pub mod service;
-mod signals;
+pub mod limits;
+pub mod writer;

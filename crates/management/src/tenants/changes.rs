@@ -15,6 +15,7 @@ use super::sweep::TenantData;
 use super::{Tombstone, check_capacity, deletion, find, references, suspension};
 use crate::access::records;
 use crate::plugins::handle::ApplyMode;
+use crate::streams::writer::check_tenant_limit;
 use crate::{Admin, Code, Consent, Refusal, Result, Scope, query, query_table, silent};
 
 const DESCRIPTION_BYTES_MAX: usize = 1_024;
@@ -51,10 +52,14 @@ impl TenantChange {
             return Err(Refusal::bad_parameter(format!("a description has at most {DESCRIPTION_BYTES_MAX} bytes")));
         }
         let mut limits = json!(tenant.limits);
-        for (name, value) in self.limits.unwrap_or_default() {
+        for (name, mut value) in self.limits.unwrap_or_default() {
             if limits.get(&name).is_none() {
                 let known = Vec::from_iter(limits.as_object().into_iter().flat_map(Map::keys).cloned()).join(", ");
                 return Err(Refusal::bad_parameter(format!("there is no limit {name}; the limits are {known}")));
+            }
+            if let Some(text) = value.as_str().filter(|_| name.contains("bytes")) {
+                value =
+                    config::human::size(text).map_err(|why| Refusal::bad_parameter(format!("{name}: {why}")))?.into();
             }
             if !value.is_null() && !value.as_u64().is_some_and(|number| (1..=LIMIT_MAX).contains(&number)) {
                 let why = format!("{name} must be a whole number from 1 to {LIMIT_MAX}, or null for no limit");
@@ -114,6 +119,16 @@ pub async fn create(admin: &Admin, name: &str, tenant: Tenant) -> Result<Tenant>
 }
 
 pub async fn edit(admin: &Admin, name: &str, change: impl FnOnce(Tenant) -> Result<Tenant>) -> Result<Tenant> {
+    let checked = |before| {
+        let tenant = change(before)?;
+        let fits = check_tenant_limit(&admin.node, name, tenant.limits.max_stored_bytes, None);
+        fits.map(|()| tenant).map_err(|(field, why)| Refusal::of_field(field, why))
+    };
+    edit_planned(admin, name, checked).await
+}
+
+/// Like [`edit`], for a plan that has checked the limit against the streams that it leaves.
+pub async fn edit_planned(admin: &Admin, name: &str, change: impl FnOnce(Tenant) -> Result<Tenant>) -> Result<Tenant> {
     let turn = TURN.lock().await;
     let before = existing(&admin.node, name)?;
     check_not_deleting(name, &before)?;

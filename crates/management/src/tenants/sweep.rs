@@ -10,14 +10,15 @@ use node::Node;
 use protocols::lwm2m::store::name_from_key;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use streaming::records::declarations;
+use streaming::{NodeLog, Overview};
 use tokio::task::{JoinSet, yield_now};
 
 use crate::access::accounts::former_key_mark;
 use crate::access::records;
 use crate::losses::count_in_shared_groups;
 use crate::refusal::run_blocking;
-use crate::streams::changes::delete_of_tenants;
-use crate::streams::log::{NodeLog, Overview, declarations};
+use crate::streams::writer::delete_of_tenants;
 use crate::traces::TRACES;
 
 /// Number of entries that are read under one lock.
@@ -238,12 +239,11 @@ impl Sweep<'_> {
         if own.is_empty() {
             return Some(());
         }
-        let overview = Overview::take(&NodeLog(self.node.clone())).await;
+        let overview = Overview::of(&NodeLog(self.node.clone()), own.iter().map(|it| it.id()).collect()).await;
         for declaration in &own {
             let (parts, counts) = (overview.parts(declaration).into_iter().flatten(), self.counts(&declaration.name));
             counts.streams_and_queues += 1;
-            counts.stored_messages +=
-                parts.map(|it| it.extent.messages + it.head.count + it.waiting.count).sum::<u64>();
+            counts.stored_messages += parts.map(|it| it.count()).sum::<u64>();
         }
         if self.mode == SweepMode::Remove {
             delete_of_tenants(self.node, |name| self.tenants.contains_key(name)).await.ok()?;

@@ -35,6 +35,7 @@ use crate::settings::changes::{self, edit_settings};
 use crate::settings::edits::EditRequest;
 use crate::settings::history::lenient_identity_check;
 use crate::settings::report::{Faults, fault_lines};
+use crate::streams::export::ImportPlan;
 use crate::{Admin, Refusal, Requester, Result};
 
 /// Maximum number of skipped entries of one kind that an answer names.
@@ -73,7 +74,7 @@ pub struct Imported {
 }
 
 impl Imported {
-    pub(super) fn count(&mut self, kind: &str, count: usize) {
+    pub(crate) fn count(&mut self, kind: &str, count: usize) {
         if !kind.is_empty() && count > 0 {
             *self.imported.entry(kind.to_owned()).or_default() += count as u64;
         }
@@ -157,6 +158,8 @@ impl Import {
     pub async fn run(mut self, admin: &Admin) -> Result<Imported> {
         let edits = self.take_settings()?;
         self = self.step(Import::check).await?;
+        let streams = ImportPlan::new(&admin.node, std::mem::take(&mut self.own.streams), &self.own.tenants).await;
+        let streams = streams.map_err(import_failed)?;
         // The files have no effect until a setting names them, but the check of the settings reads them.
         crate::cluster_files::store(admin, &self.files).await.map_err(nothing_imported)?;
         let requester = Requester { owns_node: true, ..self.requester.clone() };
@@ -169,6 +172,7 @@ impl Import {
         losses.allow(requester.consent)?;
         // Users and ACL rules come before the settings, so that a new source never runs without them.
         self = self.step(move |import| import.write_records(values)).await?;
+        streams.write(&mut self.done).await;
         std::mem::take(&mut self.accounts).write_accounts(&admin.accounts, &mut self.done).await;
         let applied =
             if count > 0 { edit_settings(admin, edits, requester, ApplyMode::Apply).await.err() } else { None };
@@ -311,7 +315,6 @@ impl Import {
         let (rows, names) = (std::mem::take(&mut own.schemas), own.tenants.keys().cloned().collect());
         let schemas = crate::schemas::export::records(node, rows, &names, &data.rule_records);
         data.more_records.extend(schemas.map_err(import_failed)?);
-        crate::streams::export::add_records(node, own, data).map_err(import_failed)?;
         let change = lenient_identity_check(&settings).filter(|_| data.is_of_old_installation);
         data.more_records.extend(change.map(|(key, value)| Record { kind: "", key, value, written_at: 0 }));
         Ok(())

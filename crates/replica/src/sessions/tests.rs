@@ -382,3 +382,77 @@ fn long_queues_make_small_images() {
     }
     assert!(sessions.image().into_comparable_pieces().concat().len() < 4 * items.len() * 26);
 }
+
+#[test]
+fn version_6_skips_a_change_whose_condition_fails() {
+    use streams::declaration::{Declaration, QueueTerms, StreamTerms, Terms};
+    use streams::log::{Change, Condition, Expected};
+
+    let stream = |max_bytes| Terms::Stream(StreamTerms { max_age_secs: 0, max_bytes, refuses: false });
+    let queue =
+        QueueTerms { ack_timeout_secs: 0, max_deliveries: 1, max_jobs: 0, max_bytes: 1 << 20, allows_clean: false };
+    let declare = |name: &str, filter: &str, terms, changed_at| {
+        Change::Declare(Declaration { name: name.into(), filter: filter.into(), terms, created_at: 1, changed_at })
+    };
+    let request = |change, expects, keeps_data| {
+        let mut bytes = Vec::new();
+        Extension::Declared(crate::request::DeclaredRequest::Change(change, Condition { expects, keeps_data }))
+            .encode_into(&mut bytes);
+        bytes
+    };
+    let (mut frame, mut publish) = (Vec::new(), Vec::new());
+    let (publication, reach) = (PublicationId(0), FrameRecipients::Everyone);
+    frame::write_header(
+        &mut frame,
+        FrameHeader { publication, reach, retained: None, is_burst: false, is_ordered: false },
+    );
+    frame.extend_from_slice(body(&mut Rng::new(1)).0.as_bytes());
+    codec::put(&mut publish, &Request::Publish { by: Publisher::Any, frame: Raw(&frame) });
+    let start = [
+        request(declare("full", "#", stream(1 << 20), 1), Expected::Absent, true),
+        request(declare("empty", "none", stream(1 << 20), 1), Expected::Absent, true),
+        request(declare("$tenants/a/q", "$tenants/a/j", Terms::Queue(queue), 1), Expected::Absent, true),
+        publish,
+    ];
+    for (number, (change, holds)) in [
+        (request(declare("full", "other", stream(1 << 20), 2), Expected::Absent, false), false),
+        (request(declare("full", "#", stream(1 << 19), 3), Expected::ChangedAt(2), false), false),
+        (request(declare("full", "#", stream(1 << 19), 2), Expected::ChangedAt(1), true), true),
+        (request(declare("full", "#", stream(1), 2), Expected::ChangedAt(1), true), false),
+        (request(declare("full", "#", stream(1), 2), Expected::ChangedAt(1), false), true),
+        (request(declare("q", "$tenants/a/j", Terms::Queue(queue), 1), Expected::Absent, true), false),
+        (request(declare("q", "j", Terms::Queue(queue), 1), Expected::Absent, true), true),
+        (request(Change::Delete("\0stream full", 1), Expected::Any, true), false),
+        (request(Change::Delete("\0stream full", 1), Expected::Any, false), true),
+        (request(Change::Delete("\0stream empty", 1), Expected::Any, true), true),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        for machine_version in [5, 6] {
+            let (mut sessions, node, mut states) = (Sessions::new(1, 0), NodeKey::from_uuid([1; 16]), Vec::new());
+            for (bytes, index) in start.iter().chain([&change]).zip(1..) {
+                let (history, own) = (0, Some(node));
+                let at = EntryInfo {
+                    history,
+                    index,
+                    time: index,
+                    unix: 9,
+                    own,
+                    is_author: true,
+                    machine_version,
+                    new_blobs: 0,
+                };
+                sessions.begin(at);
+                sessions.apply(node, index, JournaledBytes { bytes, address: index << 10 }, at);
+                states.push(Vec::from_iter(sessions.declared.by_slot.values().map(|it| it.declaration.clone())));
+            }
+            let is_applied = holds || machine_version == 5;
+            assert_eq!(
+                (states[3] != states[4], sessions.work.needs_new_version),
+                (is_applied, !is_applied),
+                "case {number}"
+            );
+        }
+    }
+}

@@ -10,10 +10,10 @@ use broker::streams::page::{self, Method, PAGE_BYTES, ReadError};
 use management::Admin;
 use management::queue_view::message::{MessageFormat, QueuedMessage};
 use management::refusal::run_blocking;
-use management::streams::letters::{self, LetterId};
-use management::streams::log::NodeLog;
+use management::streams::letters::{self, LetterId, Removal};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use streaming::NodeLog;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -156,7 +156,8 @@ fn describe(cause: Failure) -> String {
 pub async fn remove_letters(admin: &Admin, resends: bool, request: Request) -> Result<Answer> {
     request.check_filters(&["id"])?;
     let (queue, only) = (find(admin, Kind::Queue, &request)?, request.query("id").map(LetterId::parse).transpose()?);
-    match letters::remove(&NodeLog(admin.node.clone()), &queue.id(), only, resends).await? {
+    let removal = if resends { Removal::Resend } else { Removal::Delete(request.consent()) };
+    match letters::remove(&NodeLog(admin.node.clone()), &queue, only, removal).await? {
         0 if only.is_some() => Err(Refusal::not_found("no dead letter has this id")),
         count => Answer::data(&LetterCount { count }),
     }

@@ -1,23 +1,27 @@
 //! The streams and declared queues in a manifest.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::streams::declaration::{Declaration, Kind, Terms};
+use broker::streams::declaration::{Declaration, Kind};
 use node::Node;
+use streaming::records::declarations;
 
-use crate::Result;
+use super::tenants::stored_bytes;
+use crate::manifest::entries::TenantEntry;
 use crate::manifest::owners::{EntryKey, Section};
 use crate::manifest::plan::Plan;
 use crate::manifest::progress;
-use crate::streams::changes;
+use crate::refusal::Mistake;
 use crate::streams::entries::{Entry, QueueEntry, StreamEntry};
-use crate::streams::log::{NodeLog, Overview, declarations};
+use crate::streams::limits::{Declarations, Limits};
+use crate::streams::writer::{Writer, check_tenant_limit};
+use crate::{Consent, Result};
 
-#[derive(Default)]
-pub struct Writes {
-    written: Vec<Declaration>,
-    removed: Vec<Declaration>,
-}
+/// The valid entries by their ids, each with its position.
+type Checked = BTreeMap<String, (usize, Declaration)>;
+
+pub struct Writes(Option<Writer>);
 
 fn key_of(declaration: &Declaration) -> EntryKey {
     EntryKey::named(
@@ -26,7 +30,7 @@ fn key_of(declaration: &Declaration) -> EntryKey {
     )
 }
 
-pub fn check(queues: &[QueueEntry], streams: &[StreamEntry], plan: &mut Plan) -> Vec<(usize, Declaration)> {
+pub fn check_entries(queues: &[QueueEntry], streams: &[StreamEntry], plan: &mut Plan) -> Checked {
     let queues = queues.iter().cloned().map(Entry::Queue).enumerate().map(|it| (Section::Queues, it));
     let streams = streams.iter().cloned().map(Entry::Stream).enumerate().map(|it| (Section::Streams, it));
     let checked = |(section, (index, entry)): (Section, (usize, Entry))| {
@@ -34,75 +38,64 @@ pub fn check(queues: &[QueueEntry], streams: &[StreamEntry], plan: &mut Plan) ->
             plan.declare(&key_of(&new))?;
             plan.check_tenant(mqtt::tenant::of(&new.name)).map(|()| new)
         });
-        Some((index, plan.checked(section, index, outcome)?))
+        plan.checked(section, index, outcome).map(|new| (new.id(), (index, new)))
     };
     queues.chain(streams).filter_map(checked).collect()
 }
 
-pub async fn plan(node: &Arc<Node>, declared: Vec<(usize, Declaration)>, plan: &mut Plan) -> Writes {
-    let (present, mut writes) = (declarations(node), Writes::default());
-    let find = |key: &EntryKey| present.iter().find(|it| key_of(it) == *key);
-    for section in [Section::Queues, Section::Streams] {
-        writes.removed.extend(plan.removals(section, |key| find(key).is_some()).iter().filter_map(find).cloned());
-    }
-    if declared.is_empty() && writes.removed.is_empty() {
-        return writes;
-    }
-    let overview = Overview::take(&NodeLog(node.clone())).await;
-    let has_messages = |it: &Declaration| {
-        overview.parts(it).is_none_or(|mut all| all.any(|it| it.extent.messages + it.head.count + it.waiting.count > 0))
-    };
-    let title = |it: &Declaration| format!("the {} {}", it.kind().word(), key_of(it).title());
-    let deleted = writes.removed.iter().filter(|it| has_messages(it));
-    plan.report.needs_yes.extend(deleted.map(|it| format!("{} is deleted with its messages", title(it))));
-    let mut all = Vec::from_iter(present.iter().filter(|it| !writes.removed.contains(it)).cloned());
-    for (index, new) in declared {
-        let (key, fields) = (key_of(&new), Entry::from_declaration(&new).fields());
-        let differing = |old: &Declaration| {
-            let old = Entry::from_declaration(old).fields();
-            fields
-                .as_object()
-                .into_iter()
-                .flatten()
-                .filter(|(name, value)| old[name] != **value)
-                .map(|it| it.0.clone())
-                .collect()
-        };
-        if plan.compare(&key, find(&key).map(differing)) {
-            let obstacle = overview.obstacle(node).map_or(Ok(()), |why| Err(("", why.to_owned())));
-            plan.checked(key.0, index, changes::check(node, &new, &all).and(obstacle));
-            if find(&key).is_some_and(|old| keeps_less(node, old, &new) && has_messages(old)) {
-                plan.report
-                    .needs_yes
-                    .push(format!("{} gets a lower limit, and may lose its oldest messages", title(&new)));
-            }
-            all.retain(|it| key_of(it) != key);
-            all.push(new.clone());
-            writes.written.push(new);
-        }
-    }
-    changes::disk_warning(node, &all).filter(|_| !writes.written.is_empty()).into_iter().for_each(|it| plan.warn(it));
-    writes
+/// Finds the mistakes that need no cluster. The size of `auto` is unknown here, and counts as 0.
+pub fn check(queues: &[QueueEntry], streams: &[StreamEntry], tenants: &[TenantEntry], plan: &mut Plan) {
+    let checked = check_entries(queues, streams, plan);
+    let stored_bytes = stored_bytes(tenants).map(|(_, name, limit)| (name.to_owned(), limit)).collect();
+    let edits = checked.iter().map(|(id, (_, new))| (id.clone(), Some(new.clone()))).collect();
+    add_problems(Limits { auto_bytes: 0, stored_bytes }.mistakes(&Declarations::new(), &edits), &checked, plan);
 }
 
-fn keeps_less(node: &Node, old: &Declaration, new: &Declaration) -> bool {
-    let is_smaller = changes::bytes_max(node, new) < changes::bytes_max(node, old);
-    let (Terms::Stream(old), Terms::Stream(new)) = (old.terms, new.terms) else { return false };
-    new.max_age_secs.wrapping_sub(1) < old.max_age_secs.wrapping_sub(1) || (!new.refuses && (old.refuses || is_smaller))
+fn add_problems(mistakes: Vec<(String, Mistake)>, checked: &Checked, plan: &mut Plan) {
+    for (id, (field, why)) in mistakes {
+        let section = if id.starts_with(&Kind::Queue.id("")) { Section::Queues } else { Section::Streams };
+        plan.add_problem(section, checked.get(&id).map(|(index, _)| *index), field, why);
+    }
+}
+
+pub async fn plan(node: &Arc<Node>, checked: Checked, tenants: &[TenantEntry], plan: &mut Plan) -> Result<Writes> {
+    let (present, mut removed) =
+        (BTreeMap::from_iter(declarations(node).iter().map(|it| (key_of(it), it.id()))), Vec::new());
+    for section in [Section::Queues, Section::Streams] {
+        removed.extend(plan.removals(section, |key| present.contains_key(key)).iter().map(|key| present[key].clone()));
+    }
+    let ids = Vec::from_iter(checked.keys().chain(&removed).cloned());
+    let mut writer = if ids.is_empty() { None } else { Some(Writer::open(node, ids).await) };
+    if let Some(writer) = &mut writer {
+        stored_bytes(tenants).for_each(|(_, name, limit)| writer.assume_tenant(name, limit));
+        removed.iter().for_each(|id| writer.delete(id));
+        for (id, (_, new)) in &checked {
+            if plan.compare(&key_of(new), writer.find(id).map(|old| differing(old, new))) {
+                writer.put(new.clone());
+            }
+        }
+        add_problems(writer.take_mistakes(), &checked, plan);
+        plan.report.needs_yes.extend(writer.losses().await?.0);
+        writer.disk_warning().into_iter().for_each(|it| plan.warn(it));
+    }
+    for (index, name, limit) in stored_bytes(tenants) {
+        if let Err((_, why)) = check_tenant_limit(node, name, limit, writer.as_ref()) {
+            plan.add_problem(Section::Tenants, Some(index), "limits", why);
+        }
+    }
+    Ok(Writes(writer))
+}
+
+fn differing(old: &Declaration, new: &Declaration) -> Vec<String> {
+    let [old, new] = [old, new].map(|it| Entry::from_declaration(it).fields());
+    new.as_object().into_iter().flatten().filter(|(name, value)| old[name] != **value).map(|it| it.0.clone()).collect()
 }
 
 impl Writes {
-    pub async fn write(&self, node: &Arc<Node>) -> Result<()> {
-        progress::begin_step("streams and queues", self.written.len() + self.removed.len());
-        for declaration in &self.written {
-            changes::put(node, declaration).await?;
-            progress::advance();
-        }
-        for declaration in &self.removed {
-            changes::delete(node, declaration).await?;
-            progress::advance();
-        }
-        Ok(())
+    pub async fn write(self, consent: Consent) -> Result<()> {
+        let Some(writer) = self.0 else { return Ok(()) };
+        progress::begin_step("streams and queues", 0);
+        writer.write(consent).await
     }
 }
 

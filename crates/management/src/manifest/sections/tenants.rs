@@ -38,6 +38,11 @@ fn to_tenant(TenantEntry { name, description, state, limits }: &TenantEntry) -> 
     change.apply(Tenant { state, ..Tenant::default() }).map_err(|why| ("", why.message))
 }
 
+/// Returns the `max_stored_bytes` of the valid entries, with their positions and names.
+pub(super) fn stored_bytes(entries: &[TenantEntry]) -> impl Iterator<Item = (usize, &str, Option<u64>)> {
+    entries.iter().enumerate().filter_map(|(at, it)| Some((at, &*it.name, to_tenant(it).ok()?.limits.max_stored_bytes)))
+}
+
 pub async fn plan(admin: &Admin, entries: &[TenantEntry], plan: &mut Plan) -> Writes {
     let (node, mut written, mut added) = (&admin.node, Vec::new(), 0);
     for (index, name, tenant) in check(entries, plan) {
@@ -87,7 +92,7 @@ impl Writes {
                 tenants::create(admin, name, tenant.clone()).await?;
             } else {
                 let replace = |old: Tenant| Ok(Tenant { created_at: old.created_at, ..tenant.clone() });
-                tenants::edit(admin, name, replace).await?;
+                tenants::edit_planned(admin, name, replace).await?;
             }
             progress::advance();
         }

@@ -66,10 +66,10 @@ impl Signals {
 
     pub fn take_survey(&mut self, node: &Node, group: SessionGroup, all: &[Status]) {
         let before = self.led.insert(group, all.to_vec()).unwrap_or_default();
-        for old in before.iter().filter(|it| it.declaration.kind() == Declared::Stream) {
-            let is_same =
-                |it: &&Status| it.declaration.name == old.declaration.name && it.declaration.kind() == Declared::Stream;
-            self.report_cut(node, old, all.iter().find(is_same));
+        let is_stream = |it: &&Status| it.declaration.kind() == Declared::Stream;
+        let streams = BTreeMap::from_iter(all.iter().filter(is_stream).map(|it| (&it.declaration.name, it)));
+        for old in before.iter().filter(is_stream) {
+            self.report_cut(node, old, streams.get(&old.declaration.name).copied());
         }
         self.ends.extract_if(.., |_, at| *at <= Instant::now()).for_each(|(name, _)| node.alarms().deactivate(&name));
         if before.is_empty() && all.is_empty() {

@@ -16,8 +16,9 @@ use parking_lot::Mutex;
 use platform::Clock;
 use tokio::sync::{mpsc, oneshot};
 
-use super::log::{DECLARED, NodeLog, declarations, decode_records, record_of, record_write};
-use super::signals::Signals;
+use crate::log::NodeLog;
+use crate::records::{DECLARED, declarations, decode_records, record_of, record_write};
+use crate::signals::Signals;
 
 /// Without a thread, a node looks this often for streams that a join has brought, and for readers of deleted ones.
 const IDLE_CHECK: Duration = Duration::from_secs(10);
@@ -108,8 +109,7 @@ impl Host for NodeHost {
     }
 
     fn adopt(&self, declaration: &Declaration) {
-        let known = record_of(&self.node, declaration.kind(), &declaration.name);
-        let record = known.adopting(declaration);
+        let record = record_of(&self.node, &declaration.id()).adopting(declaration);
         tracing::warn!(name = declaration.name, "the Raft log has brought a {}", declaration.kind().word());
         drop(self.node.write_records(vec![record_write(&declaration.id(), Some(&record))]));
     }
