@@ -18,6 +18,8 @@ use crate::{Admin, Losses, Refusal, Result, query, query_table};
 
 /// Time limit for a count on another node, which may first wait for an election.
 const COUNT_LIMIT: Duration = Duration::from_secs(10);
+/// A message that expires within this time counts as deleted by a new limit, as nobody could take the change back before.
+const SOON: Duration = Duration::from_secs(60);
 /// Number of retained messages that are read under one lock.
 const STEP: usize = 1_000;
 
@@ -246,7 +248,7 @@ impl Expiring {
             return None;
         }
         let now = Clock::epoch().0;
-        let is_older = move |at: u64, age: Duration| Duration::from_millis(now.saturating_sub(at)) >= age;
+        let is_older = move |at: u64, age: Duration| Duration::from_millis(now.saturating_sub(at)) + SOON >= age;
         let ends = move |it: &ClientListFields<'_>| {
             let Some(zone) = zones.get(it.zone) else { return false };
             let QueueLimit { messages, bytes } = zone.force_shutdown_policy;
