@@ -1,9 +1,12 @@
 //! `flockmq apply` and `flockmq dump`: a cluster that is kept in files.
 
+mod sets;
+
 use std::fs;
 
 use serde_json::json;
 
+use crate::http_api::{API, send};
 use crate::node::{CommandOutput, Node, until};
 use crate::rules::receiver::Receiver;
 
@@ -119,6 +122,54 @@ fn a_mistake_has_its_line_and_changes_nothing() {
     apply(&offline, "cluster", &text, &["--check", "--no-secrets"]).has("The files are valid.").ok();
     apply(&offline, "cluster", &text, &["--check"]).has("cluster.yaml:8: the variable PUMP_7").fails();
     apply(&offline, "cluster", &text.replace(" FROM", " FORM"), &["--check", "--no-secrets"]).has(":24: ").fails();
+}
+
+#[test]
+fn a_placeholder_is_no_secret_in_any_way_in() {
+    let mut node = started();
+    let post = |node: &Node, manifest| {
+        let body = json!({"name": "posted", "manifest": manifest}).to_string();
+        send(node, API, "admin:public", "POST /api/v4/manifest/apply", &body).json()
+    };
+    let manifests = |secret: serde_json::Value| {
+        let config = json!({"url": "http://127.0.0.1:9", "headers": {"authorization": secret}});
+        [
+            json!({"users": [{"username": "u", "password": secret}]}),
+            json!({"api_keys": [{"app_id": "ci", "role": "viewer", "secret": secret}]}),
+            json!({"settings": {"auth.jwt.secret": secret}}),
+            json!({"resources": [{"id": "web", "type": "web_hook", "config": config}]}),
+        ]
+    };
+    for manifest in manifests(json!("${CI_SECRET}")) {
+        apply(&node, "file", &manifest.to_string(), &[]).has("file.yaml:1: ").has("_env or ").fails();
+        let answer = post(&node, manifest);
+        assert!(answer["code"] != 0 && answer.to_string().contains("is a placeholder"), "{answer}");
+    }
+    assert_eq!(user_names(&node), [""; 0]);
+    for manifest in manifests(json!({"literal": "${CI_SECRET}"})) {
+        assert_eq!(post(&node, manifest.clone())["code"], 0);
+        apply(&node, "posted", &manifest.to_string(), &[]).has("nothing to change").ok();
+    }
+    node.connect("u").login("u", "${CI_SECRET}").open();
+    assert_eq!(send(&node, API, "ci:${CI_SECRET}", "GET /api/v4/clients", "").json()["code"], 0);
+
+    node.env("PW", "{{ pw }}");
+    apply(&node, "file", "users: [{username: v, password_env: PW}]", &[])
+        .has("the variable PW is a placeholder")
+        .fails();
+    apply(&node, "file", "users: [{username: v, password: {literal_env: PW}}]", &[]).ok();
+    node.connect("v").login("v", "{{ pw }}").open();
+
+    // The API of EMQX takes a value as it is.
+    let user = r#"{"username": "w", "password": "${PW}"}"#;
+    assert_eq!(send(&node, API, "admin:public", "POST /api/v4/auth_username", user).json()["code"], 0);
+    node.connect("w").login("w", "${PW}").open();
+
+    let server = format!("http://127.0.0.1:{}", node.port(API));
+    node.env("FLOCKMQ_API_KEY", "ci:${CI_SECRET}");
+    node.flockmq(&["dump", "--server", &server]).has("FLOCKMQ_API_KEY is a placeholder").fails();
+    node.env("FLOCKMQ_API_KEY", "");
+    node.flockmq(&["clients", "list", "--server", &server, "--api-key", "ci:${CI_SECRET}"]).ok();
 }
 
 #[test]

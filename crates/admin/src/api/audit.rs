@@ -71,8 +71,7 @@ pub(crate) async fn write_audit_entry(
     let code = serde_json::from_slice::<AnswerCode>(&body).ok().and_then(|coded| coded.code.as_u64());
     let is_of_settings = path.starts_with("/api/v4/settings") || path.ends_with("/settings/reload");
     let of_settings = is_of_settings.then(|| Details::from_settings_answer(&serde_json::from_slice(&body).ok()?));
-    let of_manifest =
-        (path == "/api/v4/manifest/apply").then(|| Details::from_apply_answer(&serde_json::from_slice(&body).ok()?));
+    let of_manifest = (path == super::manifest::APPLY_PATH).then(|| Details::from_apply_answer(&body));
     let change = Change {
         at: Clock::epoch().0,
         node: admin.node.name().to_owned(),

@@ -1,16 +1,25 @@
 //! The endpoints of `flockmq apply` and `flockmq dump` (ADR 0154).
 
-use std::sync::Arc;
+use std::io::Write;
 
-use management::Admin;
+use axum::response::IntoResponse;
 use management::access::majority;
+use management::manifest::dump::Dump;
 use management::manifest::entries::Manifest;
 use management::manifest::plan::Report;
 use management::manifest::progress::{self, Progress};
 use management::manifest::run::{self, Run};
+use management::refusal::run_blocking;
+use management::{Admin, Code, Consent, Refusal};
+use serde_json::Value;
 
-use crate::rest::answer::Done;
-use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table};
+use crate::rest::answer::{Done, TOTAL_HEADER};
+use crate::rest::request::json_refusal;
+use crate::rest::{Answer, Endpoint, Request, Result, archive, endpoint_table};
+
+pub const APPLY_PATH: &str = "/api/v4/manifest/apply";
+/// The query parameter in which the command describes its files.
+const SOURCE: &str = "source";
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/manifest" dump, "Returns the settings, tenants, users, ACL rules, bans, accounts, API keys, resources and rules of the cluster, without secrets." -> Manifest;
@@ -19,14 +28,30 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/manifest/progress" progress, "Returns the step of the manifest that this node applies." -> Progress;
 };
 
-async fn dump(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
-    Answer::data(&run::dump(admin, &request.requester()).await?)
+async fn dump(admin: &Admin, request: Request) -> Result<Answer> {
+    let dump = Dump::begin(admin, &request.requester()).await?;
+    let count = dump.count.to_string();
+    let body = archive::stream(|mut out| {
+        out.write_all(br#"{"code":0,"data":"#)?;
+        dump.write(&mut out)?;
+        out.write_all(b"}").and_then(|()| out.flush())
+    });
+    let busy = || Refusal::new(Code::Unreachable, "busy", "too many dumps and archives are being sent");
+    let headers = [("content-type", "application/json"), (TOTAL_HEADER, &count)];
+    Ok(Answer::File((headers, body.ok_or_else(busy)?).into_response()))
 }
 
 async fn apply(admin: &Admin, request: Request) -> Result<Answer> {
-    let run: Run = request.body()?;
-    let is_dry = run.dry_run;
-    let report = run::apply(admin, run, &request.requester()).await?;
+    let source = request.query(SOURCE).map(serde_json::from_str).transpose().map_err(json_refusal)?;
+    let body = request.shared_bytes();
+    let mut run = match run_blocking(move || run::parse(&body)).await? {
+        Ok(run) if request.unknown_filters(&[SOURCE]).is_empty() => run,
+        // The ports also take fields from the query, and line ends in texts.
+        _ => run::parse(&request.body::<Value>()?.to_string().into()).map_err(json_refusal)?,
+    };
+    run.0.yes |= request.consent() == Consent::Given;
+    let is_dry = run.0.dry_run;
+    let report = run::apply(admin, run, source, &request.requester()).await?;
     if !is_dry {
         majority::await_earlier_changes(&admin.node).await?;
     }

@@ -13,7 +13,7 @@ use hyper::{Method, Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use management::namespace::TENANT_PARAMETER;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
@@ -144,6 +144,11 @@ impl ApiClient {
         Ok(self.request::<T>(&method, path, body)?.data)
     }
 
+    /// Like [`ApiClient::send`], for a POST whose body is JSON already.
+    pub fn post_text<T: DeserializeOwned>(&mut self, path: &str, body: &str) -> Result<T, Failure> {
+        Ok(decode::<Envelope<T>>(&self.exchange(&Method::POST, path, JSON, body)?.1)?.data)
+    }
+
     /// Gets a page of a list, and whether a further one follows. The first page is 1.
     pub fn get_page(&mut self, path: &str, page: usize) -> Result<(Vec<Value>, bool), Failure> {
         let path = with_query(path, &format!("_page={page}&_limit={PAGE_ITEMS}"));
@@ -208,7 +213,7 @@ impl ApiClient {
         Ok(self.exchange(method, path, JSON, &body)?.1)
     }
 
-    /// Gets JSON Lines of any length. `take` gets the expected number of lines, and each chunk.
+    /// Gets an answer of any length. `take` gets the expected number of items, and each chunk.
     pub fn get_lines(
         &self,
         path: &str,
@@ -220,7 +225,8 @@ impl ApiClient {
                 let mut answer = server.send(&connection, &Method::GET, &path, (JSON, ""), DOWNLOAD_TIMEOUT).await?;
                 let Some(total) = answer.headers().get(TOTAL_HEADER).and_then(|it| it.to_str().ok()?.parse().ok())
                 else {
-                    return decode(&answer.body(usize::MAX).await.map_err(Failure::Broken)?);
+                    let whole = answer.body(usize::MAX).await.map_err(Failure::Broken)?;
+                    return decode::<IgnoredAny>(&whole).and_then(|_| Ok(take(0, &whole)?));
                 };
                 while let Some(chunk) = answer.chunk().await.map_err(Failure::Broken)? {
                     take(total, &chunk)?;
@@ -236,7 +242,8 @@ impl ApiClient {
             let response = tokio::time::timeout(CHANGE_TIMEOUT, sender.send_request(request)).await;
             let (head, mut body) = response.map_err(|_| Failure::TimedOut)?.map_err(broken)?.into_parts();
             let Some(total) = head.headers.get(TOTAL_HEADER).and_then(|it| it.to_str().ok()?.parse().ok()) else {
-                return decode(&body.collect().await.map_err(broken)?.to_bytes());
+                let whole = body.collect().await.map_err(broken)?.to_bytes();
+                return decode::<IgnoredAny>(&whole).and_then(|_| Ok(take(0, &whole)?));
             };
             while let Some(frame) =
                 tokio::time::timeout(CHANGE_TIMEOUT, body.frame()).await.map_err(|_| Failure::TimedOut)?
@@ -269,11 +276,7 @@ impl ApiClient {
     }
 
     fn send_once(&mut self, method: &Method, path: &str, media_type: &str, body: &str) -> Exchanged {
-        let limit = match path {
-            _ if *method != Method::GET => self.change_timeout,
-            "/api/v4/manifest" => CHANGE_TIMEOUT,
-            _ => READ_TIMEOUT,
-        };
+        let limit = if *method == Method::GET { READ_TIMEOUT } else { self.change_timeout };
         if let Some(server) = &self.server {
             let (runtime, connection) = match &mut self.remote {
                 Some(remote) => remote,

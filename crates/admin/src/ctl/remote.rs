@@ -13,6 +13,7 @@ use crate::http::preferences::{APPLIED, EXTENDED, PREFER};
 
 /// Time limit for the first request, which shows whether the server can be reached.
 const GREETING_LIMIT: Duration = Duration::from_secs(15);
+const KEY_VARIABLE: &str = "FLOCKMQ_API_KEY";
 const ERROR_BYTES_MAX: usize = 400;
 
 pub(super) const SERVER_VARIABLE: &str = "FLOCKMQ_SERVER";
@@ -49,6 +50,12 @@ impl Server {
         }
         let missing = "--server needs an API key as ID:SECRET, in the variable FLOCKMQ_API_KEY or after --api-key";
         let (id, secret) = key.and_then(|key| key.trim().split_once(':')).ok_or(missing)?;
+        // The command line is the explicit form.
+        if std::env::var(KEY_VARIABLE).ok().as_deref() == key {
+            let advice =
+                |fault| format!("the secret in {KEY_VARIABLE} {fault}; if it really is this text, use --api-key");
+            management::manifest::secrets::check(secret).map_err(advice)?;
+        }
         Ok(Server {
             url,
             key: (id.to_owned(), secret.to_owned()),

@@ -24,6 +24,7 @@ use super::stray_tenant::RequestParts;
 use super::tenancy::{self, Denial, TENANT_BODY_BYTES_MAX};
 use super::{pages, selection, single_sign_on};
 use crate::api::closing_acl::OpenAcl;
+use crate::api::manifest::APPLY_PATH;
 use crate::api::topics::endpoints;
 use crate::api::{audit, security};
 use crate::rest::Answer;
@@ -41,7 +42,7 @@ const SOCKET_BODY_BYTES_MAX: usize = 64 * 1024;
 /// Maximum size of a request body, in bytes, as in 4.4. Bodies are only read after authentication.
 const BODY_BYTES_MAX: usize = 8_000_000;
 
-/// Maximum size of an import of MQTT users or of a manifest, in bytes: a file of 64 MB in base64.
+/// Maximum size of an import of MQTT users, in bytes: a file of 64 MB in base64.
 const USER_IMPORT_BYTES_MAX: usize = 90_000_000;
 
 /// Maximum size of the body of a login request, which anybody may send.
@@ -103,9 +104,11 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
         let mut route = on(method, respond);
         let large =
             ["/api/v4/data/", "/api/v4/rules", "/api/v4/resources", "/api/v4/acl_lists", "/api/v4/payload_schemas"];
-        let imports = ["/api/v4/auth_import", "/api/v4/manifest/apply"];
-        if imports.contains(&endpoint.path) && endpoint.method == Method::POST {
+        if endpoint.path == "/api/v4/auth_import" && endpoint.method == Method::POST {
             route = route.layer(DefaultBodyLimit::max(USER_IMPORT_BYTES_MAX));
+        } else if endpoint.path == APPLY_PATH {
+            // The settings and the other fields come on top.
+            route = route.layer(DefaultBodyLimit::max(management::manifest::document::BYTES_MAX + BODY_BYTES_MAX));
         } else if large.iter().any(|start| endpoint.path.starts_with(start)) {
             // Exports, rules and uploaded files may be as large on the Unix socket as on the HTTP ports.
             route = route.layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
@@ -163,7 +166,9 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     }
     // On the Unix socket the query is no part of the body, and a dry run must not look like the change.
     let dry_run = |_| serde_json::json!({"dry_run": request.query("dry_run")});
-    let details = if is_change { Details::from_request_body(request.body().unwrap_or_else(dry_run)) } else { None };
+    // The audit log takes the entries of a manifest from the answer. Its body is too large for a tree.
+    let has_details = is_change && endpoint.path != APPLY_PATH;
+    let details = if has_details { Details::from_request_body(request.body().unwrap_or_else(dry_run)) } else { None };
     // The warning names listeners and settings of the platform.
     let stored = security::stored_change(endpoint, &request).filter(|_| own.is_none());
     let hides_constants = !request.is_administrator && concealing::is_needed_for(endpoint.path);

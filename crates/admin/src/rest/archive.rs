@@ -1,4 +1,4 @@
-//! ZIP archives that are written while the client reads them, so that no file has to fit into memory.
+//! ZIP archives and other answers that are written while the client reads them, so that no file has to fit into memory.
 
 use std::io::{self, BufWriter, Write};
 use std::pin::Pin;
@@ -14,7 +14,7 @@ use rawzip::{CompressionMethod, ZipArchiveWriter};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 
-/// Limits the number of archives that are written at a time, because each needs a thread.
+/// Limits the number of answers that are written at a time, because each needs a thread.
 static WRITERS: Semaphore = Semaphore::const_new(4);
 
 /// Size of the chunks in which an archive is sent, in bytes.
@@ -57,15 +57,20 @@ impl ArchiveWriter {
 pub(crate) fn stream_archive(
     write: impl FnOnce(&mut ArchiveWriter) -> io::Result<()> + Send + 'static,
 ) -> Option<Body> {
+    stream(|out| {
+        let mut writer = ArchiveWriter { archive: ZipArchiveWriter::new(out), runtime: Handle::current() };
+        write(&mut writer)?;
+        writer.archive.finish().map_err(io::Error::other)?.flush()
+    })
+}
+
+/// Like [`stream_archive`], for any bytes. `write` has to flush them.
+pub(crate) fn stream(write: impl FnOnce(BufWriter<ChunkWriter>) -> io::Result<()> + Send + 'static) -> Option<Body> {
     let permit = WRITERS.try_acquire().ok()?;
     let (pieces, body) = mpsc::channel(2);
-    let runtime = Handle::current();
+    let out = ChunkWriter { pieces: pieces.clone(), runtime: Handle::current() };
     tokio::task::spawn_blocking(move || {
-        let out = ChunkWriter { pieces: pieces.clone(), runtime: runtime.clone() };
-        let archive = ZipArchiveWriter::new(BufWriter::with_capacity(PIECE_BYTES, out));
-        let mut writer = ArchiveWriter { archive, runtime };
-        let finish = |writer: ArchiveWriter| writer.archive.finish().map_err(io::Error::other)?.flush();
-        if let Err(error) = write(&mut writer).and_then(|()| finish(writer)) {
+        if let Err(error) = write(BufWriter::with_capacity(PIECE_BYTES, out)) {
             tracing::warn!(%error, "a download ended early");
             let _ = pieces.try_send(Err(error));
         }
@@ -86,7 +91,7 @@ impl hyper::body::Body for ChunkStream {
 }
 
 /// A writer that sends its bytes as chunks to a [`ChunkStream`].
-struct ChunkWriter {
+pub(crate) struct ChunkWriter {
     pieces: mpsc::Sender<io::Result<Bytes>>,
     runtime: Handle,
 }

@@ -297,16 +297,12 @@ impl Request {
 
     /// The JSON of the body.
     pub fn body<T: DeserializeOwned>(&self) -> Result<T> {
-        self.merged_body().and_then(serde_json::from_value).map_err(|error| {
-            let text = error.to_string();
-            match error.classify() {
-                serde_json::error::Category::Data if text.starts_with("missing field") => {
-                    Refusal::new(Code::MissingParameter, "missing_parameter", text)
-                }
-                serde_json::error::Category::Data => Refusal::bad_parameter(text),
-                _ => Refusal::new(Code::NotJson, "not_json", format!("the body is not JSON: {text}")),
-            }
-        })
+        self.merged_body().and_then(serde_json::from_value).map_err(json_refusal)
+    }
+
+    /// Like [`Request::bytes`], for another thread.
+    pub fn shared_bytes(&self) -> Bytes {
+        self.body.clone()
     }
 
     /// Returns the raw bytes of the body.
@@ -345,6 +341,18 @@ impl Request {
         let Value::Object(mut fields) = body else { return Ok(body) };
         fields.extend(self.query.iter().map(|(name, text)| (name.clone(), Value::from(text.as_str()))));
         Ok(Value::Object(fields))
+    }
+}
+
+/// Returns the refusal of a body that cannot be parsed.
+pub fn json_refusal(error: serde_json::Error) -> Refusal {
+    let text = error.to_string();
+    match error.classify() {
+        serde_json::error::Category::Data if text.starts_with("missing field") => {
+            Refusal::new(Code::MissingParameter, "missing_parameter", text)
+        }
+        serde_json::error::Category::Data => Refusal::bad_parameter(text),
+        _ => Refusal::new(Code::NotJson, "not_json", format!("the body is not JSON: {text}")),
     }
 }
 

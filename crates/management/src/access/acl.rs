@@ -19,7 +19,7 @@ use crate::Policy;
 use crate::refusal::{Code, Refusal, Result, run_blocking};
 
 /// Maximum number of rules in a list, unless a named source sets `max_rules`.
-const RULES_MAX: usize = 1_000;
+pub const RULES_MAX: usize = 1_000;
 /// Maximum size of the topics of a list, which is one record.
 const LIST_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of the rules of a tenant, and maximum size of each of their names and topics in bytes.

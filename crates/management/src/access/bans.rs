@@ -133,7 +133,10 @@ pub async fn write(node: &Arc<Node>, namespace: &Namespace, bans: Vec<NamedBan>,
 
 /// Refuses a change after which the owner of an added ban has too many. Tenants and the platform each count only their own.
 pub fn check_counts(node: &Node, written: &[NamedBan], removed: &[(Kind, String)]) -> Result<()> {
-    let lists = node.access_control().lists();
+    check_counts_in(&node.access_control().lists(), written, removed)
+}
+
+pub fn check_counts_in(lists: &Lists, written: &[NamedBan], removed: &[(Kind, String)]) -> Result<()> {
     // Bans that have ended count until they are removed.
     let is_stored = |kind, who: &str| lists.ban(kind, who, 0).is_some();
     let added = written.iter().filter(|it| it.ban.is_active(now_secs()) && !is_stored(it.kind, &it.who));

@@ -1,8 +1,11 @@
 //! An entry of the audit log. It has no secrets and no payloads.
 
+use std::collections::BTreeMap;
+
 use config::secrets::concealed_value;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 /// Maximum length of a text in an audit entry, in characters.
@@ -82,10 +85,17 @@ impl Details {
     }
 
     /// Takes the changed entries from the answer to a manifest.
-    pub fn from_apply_answer(answer: &Value) -> Option<Details> {
-        let report = &answer["data"];
-        let mut details = Details::with_fields(report["changes"].as_array()?, "action section name")?;
-        details.items.insert(0, Details::with_fields(std::slice::from_ref(report), "name dry_run")?.items.pop()?);
+    pub fn from_apply_answer(answer: &[u8]) -> Option<Details> {
+        type Fields<'a> = BTreeMap<&'a str, &'a RawValue>;
+        let report: Fields<'_> =
+            serde_json::from_str(serde_json::from_slice::<Fields<'_>>(answer).ok()?.get("data")?.get()).ok()?;
+        let mut changes = crate::manifest::document::values(report.get("changes")?);
+        // Each item takes more than 16 bytes, so the details have no room for the others.
+        let first = Vec::from_iter(changes.by_ref().take(DETAILS_BYTES_MAX / 16));
+        let mut details = Details::with_fields(&first, "action section name")?;
+        let run = serde_json::json!({"name": report.get("name"), "dry_run": report.get("dry_run")});
+        details.items.insert(0, Details::with_fields(&[run], "name dry_run")?.items.pop()?);
+        details.omitted += changes.count();
         Some(details)
     }
 

@@ -5,10 +5,15 @@
 //! reads the files.
 
 pub(crate) mod concealed;
+pub mod document;
+pub mod dump;
 pub mod entries;
+mod keys;
 pub mod owners;
 pub mod plan;
 pub mod progress;
 pub mod run;
+pub mod secrets;
 mod sections;
 pub mod settling;
+pub mod source;

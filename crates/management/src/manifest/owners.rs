@@ -1,15 +1,30 @@
-//! The entries that each set of files owns, as replicated records (ADR 0154).
+//! The entries that each set of files owns, as replicated records (ADR 0178).
+//!
+//! A run never changes a list of keys. It adds lists with new ids, and removes only those that it has read. So the runs of two nodes
+//! cannot overwrite each other's keys.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::borrow::Cow;
+use std::sync::Arc;
 
 use node::{Node, RecordKind, RecordMap, RecordWrite};
 use schemars::JsonSchema;
+use serde::de::value::StrDeserializer;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// The id of a record is `SET/PART`, and its value a JSON array of [`EntryKey`].
+use super::keys::{Keys, Parts, Slot, State};
+use super::source::Source;
+use crate::Result;
+use crate::access::records;
+
+/// The record `SET/RANDOM@NODE` is a JSON array of [`Row`], and so is `SET/XX` of release 0.6. `SET/from-DIGEST` is a [`Source`].
 pub const OWNED: RecordKind = RecordKind("applied1");
-const RECORD_BYTES_MAX: usize = 1 << 20;
+const SOURCE_MARK: &str = "from-";
+/// A list ends with the first key beyond this size.
+const LIST_BYTES: usize = 128 << 10;
+/// Number of lists in one write.
+const BATCH: usize = 8;
+const SOURCES_MAX: usize = 8;
 const NAME_BYTES_MAX: usize = 100;
 
 /// A part of a manifest. Its name is stored, so it must never change.
@@ -31,13 +46,23 @@ pub enum Section {
     Schemas,
 }
 
+impl Section {
+    pub fn parse(name: &str) -> Option<Section> {
+        Section::deserialize(StrDeserializer::<serde::de::value::Error>::new(name)).ok()
+    }
+}
+
 /// The identity of an entry: its section, its stored name, the kind of that name, and its group. The last two may be empty.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EntryKey(pub Section, pub String, pub String, pub String);
 
 impl EntryKey {
     pub fn named(section: Section, name: &str) -> EntryKey {
         EntryKey(section, name.to_owned(), String::new(), String::new())
+    }
+
+    pub fn parts(&self) -> Parts<'_> {
+        (self.0, &self.1, &self.2, &self.3)
     }
 
     /// The entry as a person would name it within its section.
@@ -58,103 +83,148 @@ impl EntryKey {
     }
 }
 
-pub fn check_set_name(name: &str) -> Result<(), String> {
+pub fn check_set_name(name: &str) -> std::result::Result<(), String> {
     let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(|c: char| c == '/' || c.is_control());
     is_valid.then_some(()).ok_or_else(|| format!("the name of a set has 1 to {NAME_BYTES_MAX} bytes, and no /"))
 }
 
-/// The owners of all entries at one time.
-pub struct Owners(RecordMap);
+/// A stored key: section, name, kind and group.
+#[derive(Deserialize)]
+struct Row<'a>(&'a str, #[serde(borrow)] Cow<'a, str>, &'a str, #[serde(borrow)] Cow<'a, str>);
+
+/// Visits the keys of a list. It leaves out those of sections that only a later release has.
+fn for_each_key(list: &[u8], mut visit: impl FnMut(Parts<'_>)) {
+    let text = str::from_utf8(list).unwrap_or_default();
+    for Row(section, name, kind, group) in serde_json::from_str::<Vec<Row<'_>>>(text).unwrap_or_default() {
+        Section::parse(section).into_iter().for_each(|section| visit((section, &name, kind, &group)));
+    }
+}
+
+fn digest(bytes: &[u8]) -> String {
+    Sha256::digest(bytes)[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// The records of all sets at the start of a run.
+#[derive(Clone)]
+pub struct Owners {
+    records: RecordMap,
+    /// The end of the ids of the lists that this node writes.
+    author: String,
+}
 
 impl Owners {
     pub fn of_node(node: &Node) -> Owners {
-        Owners(node.records(OWNED).all())
+        Owners { records: node.records(OWNED).all(), author: format!("@{}", digest(node.name().as_bytes())) }
     }
 
-    fn parts<'a>(&'a self, set: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+    /// Returns the ids and values of the records of a set.
+    pub fn of_set<'a>(&'a self, set: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
         let is_own = move |(id, _): &(&str, _)| id.rsplit_once('/').is_some_and(|(own, _)| own == set);
-        self.0.iter().map(|(id, value)| (&**id, &**value)).filter(is_own)
+        self.records.iter().map(|(id, value)| (&**id, &**value)).filter(is_own)
     }
 
-    pub fn entries_of(&self, set: &str) -> BTreeSet<EntryKey> {
-        self.parts(set).flat_map(|(_, value)| decode(value)).collect()
-    }
-
-    /// Returns the entries of all other sets, each with one of its owners.
-    pub fn others(&self, set: &str) -> BTreeMap<EntryKey, String> {
-        let sets = self.0.iter().filter_map(|(id, value)| Some((id.rsplit_once('/')?.0, value)));
-        let others = sets.filter(|(other, _)| *other != set);
-        others.flat_map(|(other, value)| decode(value).map(move |key| (key, other.to_owned()))).collect()
-    }
-
-    /// Returns the writes after which a set owns exactly these entries, which must be sorted.
-    ///
-    /// # Errors
-    /// The names are too many or too long.
-    pub fn writes<'a>(&self, set: &str, keys: impl Iterator<Item = &'a EntryKey>) -> Result<Vec<RecordWrite>, String> {
-        let mut parts = BTreeMap::<u8, Vec<&EntryKey>>::new();
-        keys.for_each(|key| parts.entry(Sha256::digest(&key.1)[0]).or_default().push(key));
-        let encode = |(part, keys)| (format!("{set}/{part:02x}"), serde_json::to_vec(&keys).unwrap_or_default());
-        let wanted = BTreeMap::from_iter(parts.into_iter().map(encode));
-        if wanted.values().any(|value| value.len() > RECORD_BYTES_MAX) {
-            return Err("the names of the entries are too many or too long for one set".to_owned());
+    /// Returns the keys that a set owns, with room for those in a manifest of this size.
+    pub fn keys_of(&self, set: &str, manifest_bytes: usize) -> Keys {
+        let mut keys = Keys::for_text(self.of_set(set).map(|(_, list)| list.len()).sum::<usize>() + manifest_bytes);
+        for (_, list) in self.of_set(set) {
+            for_each_key(list, |key| {
+                let at = keys.add(key);
+                keys.slots[at].is_owned = true;
+            });
         }
-        let gone = self.parts(set).filter(|(id, _)| !wanted.contains_key(*id));
-        let mut writes = Vec::from_iter(gone.map(|(id, _)| (OWNED.key(id), None)));
-        let changed = wanted.into_iter().filter(|(id, value)| self.0.get(&**id).is_none_or(|old| **old != **value));
-        writes.extend(changed.map(|(id, value)| (OWNED.key(&id), Some(value))));
-        Ok(writes)
+        self.mark_shared(set, &mut keys);
+        keys
     }
 
-    /// Returns the key and the value of a record that has its present entries and those of an export.
+    /// Notes another owner for each of these keys that has one.
+    pub fn mark_shared(&self, set: &str, keys: &mut Keys) {
+        let lists = self.records.iter().filter_map(|(id, list)| Some((id.rsplit_once('/')?.0, list)));
+        let has_keys = !keys.slots.is_empty();
+        for (other, list) in lists.filter(|(other, _)| has_keys && *other != set) {
+            if keys.other_sets.last().is_none_or(|last| last != other) {
+                keys.other_sets.push(other.to_owned());
+            }
+            let number = keys.other_sets.len() as u32;
+            for_each_key(list, |key| keys.find(key).into_iter().for_each(|at| keys.slots[at].other = number));
+        }
+    }
+
+    /// Stores the keys that `is_wanted` selects in new lists, and returns the writes that would remove these.
+    pub async fn add(
+        &self,
+        node: &Arc<Node>,
+        set: &str,
+        keys: &Keys,
+        is_wanted: fn(&Slot) -> bool,
+    ) -> Result<Vec<RecordWrite>> {
+        let (mut lists, mut removals) = (self.lists(set, keys, is_wanted).peekable(), Vec::new());
+        while lists.peek().is_some() {
+            let batch = Vec::from_iter(lists.by_ref().take(BATCH));
+            removals.extend(batch.iter().map(|(key, _)| (key.clone(), None)));
+            records::write_many(node, batch).await?;
+        }
+        Ok(removals)
+    }
+
+    fn lists(&self, set: &str, keys: &Keys, is_wanted: fn(&Slot) -> bool) -> impl Iterator<Item = RecordWrite> {
+        let mut wanted = keys.select(is_wanted);
+        std::iter::from_fn(move || {
+            let mut list = Vec::new();
+            while let Some(at) = (list.len() < LIST_BYTES).then(|| wanted.next()).flatten() {
+                list.push(if list.is_empty() { b'[' } else { b',' });
+                serde_json::to_writer(&mut list, &keys.parts(at)).expect("a key consists of texts");
+            }
+            let id = format!("{set}/{:016x}{}", u64::from_ne_bytes(platform::random::bytes()), self.author);
+            (!list.is_empty()).then(|| (OWNED.key(&id), Some([&list[..], b"]"].concat())))
+        })
+    }
+
+    /// Marks the keys for new lists at the end of a run, and returns the writes that remove their old lists.
+    ///
+    /// A written key gets a new list, because a run on another node may have released it before the entry was there. For the same
+    /// reason, an absent entry in the list of another node is only released by the next run.
+    pub fn renew(&self, set: &str, keys: &mut Keys, may_release: impl Fn(Section) -> bool) -> Vec<RecordWrite> {
+        keys.slots.iter_mut().for_each(|it| it.is_renewed = it.state == State::Written);
+        let is_released = |it: &Slot| !it.is_declared() && may_release(it.section);
+        let is_touched = |it: &Slot| it.is_owned && (it.state == State::Written || is_released(it));
+        let (has_work, mut removals) = (keys.slots.iter().any(is_touched), Vec::new());
+        for (id, list) in self.of_set(set).filter(|_| has_work) {
+            let mut numbers = Vec::new();
+            for_each_key(list, |key| numbers.extend(keys.find(key)));
+            if numbers.iter().any(|at| is_touched(&keys.slots[*at])) {
+                let is_foreign = id[set.len()..].contains('@') && !id.ends_with(&self.author);
+                for at in numbers {
+                    let slot = &mut keys.slots[at];
+                    slot.is_renewed |= !is_released(slot) || (is_foreign && slot.state == State::Absent);
+                }
+                removals.push((OWNED.key(id), None));
+            }
+        }
+        removals
+    }
+
+    pub fn sources(&self, set: &str) -> Vec<Source> {
+        let records = self.of_set(set).filter(|(id, _)| id[set.len() + 1..].starts_with(SOURCE_MARK));
+        records.filter_map(|(_, value)| serde_json::from_slice(value).ok()).collect()
+    }
+
+    /// Returns the writes after which the set has these sources.
+    pub fn with_sources(&self, set: &str, wanted: &[Source]) -> Vec<RecordWrite> {
+        let key = |it: &Source| OWNED.key(&format!("{set}/{SOURCE_MARK}{}", digest(it.place.as_bytes())));
+        let (present, wanted) = (self.sources(set), &wanted[..wanted.len().min(SOURCES_MAX)]);
+        let new = wanted.iter().filter(|it| !present.contains(it)).map(|it| (key(it), serde_json::to_vec(it).ok()));
+        let gone = present.iter().filter(|old| wanted.iter().all(|it| it.place != old.place));
+        new.chain(gone.map(|it| (key(it), None))).collect()
+    }
+
+    /// Returns the key and the value under which a record of an export adds to the present ones.
     pub fn merged_with(&self, id: &str, exported: &serde_json::Value) -> Option<(Vec<u8>, Vec<u8>)> {
-        check_set_name(id.rsplit_once('/').filter(|(_, part)| u8::from_str_radix(part, 16).is_ok())?.0).ok()?;
-        let present = self.0.get(id).into_iter().flat_map(|value| decode(value));
-        let all = BTreeSet::from_iter(present.chain(decode(exported.to_string().as_bytes())));
-        Some((OWNED.key(id), serde_json::to_vec(&all).ok().filter(|value| value.len() <= RECORD_BYTES_MAX)?))
+        let ((set, _), value) = (id.rsplit_once('/')?, exported.to_string().into_bytes());
+        check_set_name(set).ok()?;
+        let is_taken = exported.is_array() && self.records.get(id).is_some_and(|present| **present != value);
+        Some((if is_taken { OWNED.key(&format!("{set}/{}", digest(&value))) } else { OWNED.key(id) }, value))
     }
-}
-
-/// Leaves out the entries of sections that only a later release has.
-fn decode(value: &[u8]) -> impl Iterator<Item = EntryKey> + use<> {
-    let rows: Vec<serde_json::Value> = serde_json::from_slice(value).unwrap_or_default();
-    rows.into_iter().filter_map(|row| serde_json::from_value(row).ok())
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use super::*;
-
-    fn after(owners: &Owners, set: &str, keys: &BTreeSet<EntryKey>) -> Owners {
-        let mut records = (*owners.0).clone();
-        for (key, value) in owners.writes(set, keys.iter()).unwrap() {
-            let id = str::from_utf8(&key[OWNED.key("").len()..]).unwrap();
-            drop(match value {
-                Some(value) => records.insert(id.into(), value.into()),
-                None => records.remove(id),
-            });
-        }
-        Owners(Arc::new(records))
-    }
-
-    #[test]
-    fn a_set_writes_only_the_parts_that_change_and_leaves_other_sets_alone() {
-        let users = |count| BTreeSet::from_iter((0..count).map(|n| EntryKey::named(Section::Users, &format!("u{n}"))));
-        let owners = after(&after(&Owners(Arc::default()), "a", &users(1_000)), "a.b", &users(2));
-        assert_eq!((owners.entries_of("a"), owners.others("a").len()), (users(1_000), 2));
-        assert_eq!(owners.writes("a", users(1_000).iter()).unwrap().len(), 0);
-        assert_eq!(owners.writes("a", users(1_001).iter()).unwrap().len(), 1);
-        assert_eq!(after(&owners, "a", &users(0)).0.len(), 2);
-    }
-
-    #[test]
-    fn records_of_format_1_stay_readable_and_an_import_adds_to_them() {
-        let stored = br#"[["users","joe","username",""],["of_tomorrow","x","",""]]"#;
-        let owners = Owners(Arc::new([("s/00".into(), stored[..].into())].into()));
-        let (_, merged) = owners.merged_with("s/00", &serde_json::json!([["tenants", "acme", "", ""]])).unwrap();
-        assert_eq!(merged, br#"[["tenants","acme","",""],["users","joe","username",""]]"#);
-        assert_eq!(owners.merged_with("no part", &serde_json::json!([])), None);
-    }
-}
+mod tests;

@@ -198,7 +198,7 @@ fn check_listener_exists(key: &str, edits: &Edits, settings: &Settings) -> Resul
     Err(format!("{key}: this node has no listener {name}"))
 }
 
-fn check_size(keys: usize, bytes: usize) -> Result<(), Faults> {
+pub(crate) fn check_size(keys: usize, bytes: usize) -> Result<(), Faults> {
     if keys > KEYS_MAX || bytes > BYTES_MAX {
         return Err(Fault::list_of_one(format!(
             "the cluster holds at most {KEYS_MAX} values of {BYTES_MAX} bytes together"

@@ -74,8 +74,11 @@ pub fn find(node: &Node, name: &str) -> Option<Tenant> {
 
 /// Returns the reason why the cluster cannot take `added` more tenants.
 pub fn check_capacity(node: &Node, added: usize) -> Result<(), String> {
-    let count = node.access_control().lists().tenants().len();
-    if count + added > TENANTS_MAX {
+    check_count(node.access_control().lists().tenants().len() + added)
+}
+
+pub fn check_count(count: usize) -> Result<(), String> {
+    if count > TENANTS_MAX {
         return Err(format!("a cluster has at most {TENANTS_MAX} tenants"));
     }
     Ok(())

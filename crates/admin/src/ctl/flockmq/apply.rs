@@ -1,16 +1,21 @@
 //! `flockmq apply` and `flockmq dump` (ADR 0154).
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use management::manifest::owners::check_set_name;
+use management::manifest::document::BYTES_MAX;
+use management::manifest::owners::{Section, check_set_name};
 use management::manifest::plan::{ChangeKind, EntryChange, Report};
 use management::manifest::progress::Progress;
 use management::manifest::run;
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::json;
+use serde_json::value::RawValue;
 
 use super::files::{self, Fault, Files, Secrets};
+use crate::ctl::api_client::percent_encode;
 use crate::ctl::call::CommandCall;
 use crate::ctl::command::{Command, command};
 use crate::ctl::failure::{Failure, Outcome, invalid_options};
@@ -45,9 +50,25 @@ fn schema(call: &mut CommandCall<'_>) -> Outcome {
     Ok(writeln!(call.out, "{:#}", files::published_schema())?)
 }
 
+/// Prints nothing before the whole answer is there. A part of a dump would be valid, and `--prune` would remove the rest.
 fn dump(call: &mut CommandCall<'_>) -> Outcome {
-    let manifest = files::with_plain_names(call.api.get("/api/v4/manifest")?);
-    if call.json { call.print(&manifest, "") } else { Ok(call.out.write_all(files::to_yaml(&manifest).as_bytes())?) }
+    #[derive(Deserialize)]
+    struct Answer<'a> {
+        #[serde(borrow)]
+        data: BTreeMap<Section, &'a RawValue>,
+    }
+    let mut json = Vec::new();
+    call.api.get_lines("/api/v4/manifest", |entries, chunk| {
+        // Growth would copy, and so double the peak. Room that stays empty takes no memory.
+        json.reserve(if json.is_empty() { (entries as usize).saturating_mul(128).min(BYTES_MAX) } else { 0 });
+        json.extend_from_slice(chunk);
+        Ok(())
+    })?;
+    let Answer { data } = serde_json::from_slice(&json).map_err(Failure::invalid_answer)?;
+    let too_large =
+        || format!("apply takes {} MB, so this dump may have to be split into several sets", BYTES_MAX >> 20);
+    call.api.warnings.extend((json.len() > BYTES_MAX * 7 / 8).then(too_large));
+    Ok(files::write_dump(data, call.json, call.out)?)
 }
 
 fn apply(call: &mut CommandCall<'_>) -> Outcome {
@@ -56,21 +77,24 @@ fn apply(call: &mut CommandCall<'_>) -> Outcome {
     if (has_exit_code && !dry_run) || (lacks_secrets && !only_checks) {
         return Err(invalid_options("--exit-code needs --dry-run, and --no-secrets needs --check"));
     }
-    let path = call.arg("Path");
-    let path = Path::new(&path);
-    let mut files = Files::read(path, if lacks_secrets { Secrets::Skip } else { Secrets::Read }).map_err(mistakes)?;
-    let name = call.value("name").unwrap_or_else(|| files.name.clone());
-    check_set_name(&name).map_err(|why| invalid_options(&format!("{why}; --name gives it")))?;
-    let manifest = files.manifest.take();
+    let secrets = if lacks_secrets { Secrets::Skip } else { Secrets::Read };
+    let mut files =
+        Files::read(Path::new(&call.arg("Path")), call.value("name").as_deref(), secrets).map_err(mistakes)?;
+    check_set_name(&files.name).map_err(|why| invalid_options(&format!("{why}; --name gives it")))?;
+    let yes = call.api.has_consent;
+    let body = files.take_body(&json!({"name": files.name, "dry_run": dry_run, "prune": prune, "yes": yes}));
     if only_checks {
-        return check(call, &files, manifest);
+        return check(call, &files, body);
     }
-    let mut body = json!({"name": name, "dry_run": dry_run, "prune": prune, "yes": call.api.has_consent});
-    body["manifest"] = manifest;
-    let answer = call.post_with_progress("/api/v4/manifest/apply", Some(body), RUN_LIMIT, |api| {
-        let Progress { step, done, total } = api.get("/api/v4/manifest/progress").ok()?;
-        (!step.is_empty()).then(|| if total == 0 { step } else { format!("{step}: {done} of {total}") })
-    });
+    let path = format!("/api/v4/manifest/apply?source={}", percent_encode(&json!(files.source).to_string()));
+    let answer = call.send_with_progress(
+        |job| job.post_text(&path, &body),
+        RUN_LIMIT,
+        |api| {
+            let Progress { step, done, total } = api.get("/api/v4/manifest/progress").ok()?;
+            (!step.is_empty()).then(|| if total == 0 { step } else { format!("{step}: {done} of {total}") })
+        },
+    );
     let mut report: Report = answer.map_err(|failure| match failure {
         Failure::Refused(it) if it.error == "invalid_manifest" => {
             mistakes(files.locate(serde_json::from_value(it.problems.into()).unwrap_or_default()))
@@ -87,14 +111,13 @@ fn apply(call: &mut CommandCall<'_>) -> Outcome {
     if has_exit_code && differs { Err(Failure::Differs) } else { Ok(()) }
 }
 
-fn check(call: &mut CommandCall<'_>, files: &Files, manifest: Value) -> Outcome {
-    let plan =
-        run::check(serde_json::from_value(manifest).map_err(|_| invalid_options("a value is out of its range"))?);
+fn check(call: &mut CommandCall<'_>, files: &Files, body: String) -> Outcome {
+    let plan = run::check(run::parse(&body.into()).map_err(|_| invalid_options("a value is out of its range"))?);
     if !plan.problems.is_empty() {
         return Err(mistakes(files.locate(plan.problems)));
     }
     call.api.warnings.extend(plan.report.warnings.iter().map(|warning| files.conceal(warning)));
-    let entries = plan.declared.len();
+    let entries = plan.declared_count();
     call.print(&json!({"result": "ok", "entries": entries}), format!("The files are valid. Entries: {entries}.\n"))
 }
 

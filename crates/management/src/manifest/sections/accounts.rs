@@ -125,7 +125,7 @@ pub async fn plan(admin: &Admin, declared: Vec<Declared>, requester: &Requester,
     for section in [Section::Accounts, Section::ApiKeys] {
         // Its removal would bring back the password of the configuration, which may be the shipped one.
         let is_default = |key: &EntryKey| admin.accounts.is_default(kind_of(section), &key.1);
-        let default = plan.dropped(section).find(|key| is_default(key)).cloned();
+        let default = plan.dropped(section).find(is_default);
         if let Some(key) = default {
             plan.warn(format!("{} stays, as it is the default account of the configuration", key.1));
         }

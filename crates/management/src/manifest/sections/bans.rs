@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use auth::{Ban, BanTarget, Kind};
+use auth::{Ban, BanTarget, Kind, Lists};
 use node::Node;
 
 use super::split_tenant;
 use crate::Policy;
 use crate::access::bans::{self, NamedBan, now_secs};
+use crate::manifest::document::Entries;
 use crate::manifest::entries::BanEntry;
 use crate::manifest::owners::{EntryKey, Section};
 use crate::manifest::plan::{Plan, differing};
 use crate::refusal::Mistake;
-use crate::{Namespace, Result};
+use crate::{Admin, Losses, Namespace, Result};
 
 const SECTION: Section = Section::Bans;
 /// The default of `by`, as in the API.
@@ -23,12 +24,24 @@ pub struct Writes {
     removed: Vec<(Kind, String)>,
 }
 
-pub fn check(entries: &[BanEntry], plan: &mut Plan) -> Vec<(EntryKey, NamedBan)> {
-    let mut checked = |(index, entry)| {
-        let outcome = to_ban(entry, plan);
-        plan.checked(SECTION, index, outcome)
-    };
-    entries.iter().enumerate().filter_map(&mut checked).collect()
+pub fn check(entries: &Entries<BanEntry>, plan: &mut Plan) {
+    let mut limited = Vec::new();
+    for_each(entries, plan, |_, named, _| {
+        let is_limited =
+            mqtt::tenant::of(&named.who).is_some() || matches!(named.kind, Kind::ClientIdRe | Kind::UsernameRe);
+        limited.extend(is_limited.then_some(named));
+    });
+    if let Err(why) = bans::check_counts_in(&Lists::default(), &limited, &[]) {
+        plan.add_problem(SECTION, None, "", why.message);
+    }
+}
+
+/// Checks and declares all entries, and visits the valid ones.
+fn for_each(entries: &Entries<BanEntry>, plan: &mut Plan, mut visit: impl FnMut(EntryKey, NamedBan, &mut Plan)) {
+    for (index, (_, entry)) in entries.iter().enumerate() {
+        let outcome = entry.and_then(|entry| to_ban(&entry, plan));
+        plan.checked(SECTION, index, outcome).into_iter().for_each(|(key, named)| visit(key, named, plan));
+    }
 }
 
 fn to_ban(entry: &BanEntry, plan: &mut Plan) -> std::result::Result<(EntryKey, NamedBan), Mistake> {
@@ -42,9 +55,9 @@ fn to_ban(entry: &BanEntry, plan: &mut Plan) -> std::result::Result<(EntryKey, N
     plan.declare(&key).map(|()| (key, named))
 }
 
-pub async fn plan(admin: &crate::Admin, entries: &[BanEntry], plan: &mut Plan) -> Writes {
-    let (node, mut written) = (&admin.node, Vec::new());
-    for (key, mut named) in check(entries, plan) {
+pub fn plan(node: &Node, entries: &Entries<BanEntry>, plan: &mut Plan) -> Writes {
+    let mut written = Vec::new();
+    for_each(entries, plan, |key, mut named, plan| {
         let (known, ban) = (bans::find(node, named.kind, &named.who), &mut named.ban);
         let fields = match &known {
             None if ban.is_active(now_secs()) => None,
@@ -60,8 +73,7 @@ pub async fn plan(admin: &crate::Admin, entries: &[BanEntry], plan: &mut Plan) -
             ban.at = known.map_or(ban.at, |known| known.at);
             written.push(named);
         }
-    }
-    plan.report.needs_yes.extend(bans::count_losses(admin, &mut written).await.0);
+    });
     let exists = |key: &EntryKey| Kind::parse(&key.2).and_then(|kind| bans::find(node, kind, &key.1)).is_some();
     let removed = plan.removals(SECTION, exists).into_iter().filter_map(|key| Some((Kind::parse(&key.2)?, key.1)));
     let removed = Vec::from_iter(removed);
@@ -72,6 +84,10 @@ pub async fn plan(admin: &crate::Admin, entries: &[BanEntry], plan: &mut Plan) -
 }
 
 impl Writes {
+    pub async fn losses(&mut self, admin: &Admin) -> Losses {
+        bans::count_losses(admin, &mut self.written).await
+    }
+
     pub async fn write(self, node: &Arc<Node>) -> Result<()> {
         // The new bans may need the room of the old ones. Otherwise they come first, so that no client slips in between.
         if bans::check_counts(node, &self.written, &[]).is_err() {

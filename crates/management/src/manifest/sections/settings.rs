@@ -2,14 +2,14 @@
 
 use config::ClusterValues;
 use config::cluster_values::{self, normalize_boolean_word};
-use config::secrets::{HIDDEN, redacted_value};
+use config::secrets::{HIDDEN, is_secret, redacted_value};
 use node::Node;
 
 use crate::manifest::owners::{EntryKey, Section};
 use crate::manifest::plan::Plan;
 use crate::plugins::handle::ApplyMode;
 use crate::settings::changes::{edit_settings, losses};
-use crate::settings::edits::EditRequest;
+use crate::settings::edits::{EditRequest, check_size};
 use crate::settings::history::History;
 use crate::settings::report::{SettingEffect, fault_lines};
 use crate::{Admin, Requester};
@@ -18,12 +18,21 @@ const SECTION: Section = Section::Settings;
 
 pub fn check(declared: &ClusterValues, plan: &mut Plan) {
     for (key, value) in declared {
-        plan.declared.insert(EntryKey::named(SECTION, key));
-        let value = if value == HIDDEN { "" } else { normalize_boolean_word(key, value) };
+        plan.include(&EntryKey::named(SECTION, key));
+        let value = if value == HIDDEN { "" } else { normalized(key, value) };
         if let Err(why) = cluster_values::check(key, value) {
             plan.add_problem(SECTION, None, key, why);
         }
     }
+    let bytes = cluster_values::format_file(declared).len();
+    for line in fault_lines(&check_size(declared.len(), bytes).err().unwrap_or_default()) {
+        plan.add_problem(SECTION, None, "", line);
+    }
+}
+
+/// A secret is not trimmed. The check then refuses one that a setting cannot hold.
+fn normalized<'a>(key: &str, value: &'a str) -> &'a str {
+    if is_secret(key) { value } else { normalize_boolean_word(key, value) }
 }
 
 /// Returns the one change that sets and unsets all values, after all nodes have checked it.
@@ -37,7 +46,7 @@ pub async fn plan(
     check(declared, plan);
     let (present, mut edits) = (History::of_node(&admin.node).values(), EditRequest::default());
     for (key, value) in declared {
-        let (value, old) = (normalize_boolean_word(key, value), present.get(key));
+        let (value, old) = (normalized(key, value), present.get(key));
         if value == HIDDEN && old.is_none() {
             plan.add_problem(SECTION, None, key, format!("{key}: the cluster has no value that {HIDDEN} could keep"));
         }

@@ -1,10 +1,76 @@
 //! Writes a manifest as YAML: an entry without nested objects in one line, so that a diff shows whole entries.
 
-use serde_json::{Map, Value};
+use std::collections::BTreeMap;
+use std::io::{self, BufWriter, Write};
 
-pub fn to_yaml(manifest: &Value) -> String {
+use management::manifest::document;
+use management::manifest::owners::Section;
+use serde_json::value::RawValue;
+use serde_json::{Map, Value, json};
+
+use super::typing::{PLAIN, split_source};
+
+/// Writes the sections of a manifest entry by entry, as YAML or as JSON.
+pub fn write_dump(sections: BTreeMap<Section, &RawValue>, as_json: bool, out: &mut dyn Write) -> io::Result<()> {
+    let (mut out, is_empty) = (BufWriter::with_capacity(1 << 16, out), sections.is_empty());
+    for (at, (section, json)) in sections.into_iter().enumerate() {
+        let name = json!(section);
+        // Only resources and rules have parameters.
+        let whole = match section {
+            Section::Settings | Section::Resources | Section::Rules => {
+                Some(with_plain_names(json.get().parse()?, false))
+            }
+            _ => None,
+        };
+        match whole {
+            whole if as_json => {
+                let whole = whole.map(|it| it.to_string());
+                write!(out, "{}{name}:{}", if at == 0 { '{' } else { ',' }, whole.as_deref().unwrap_or(json.get()))?;
+            }
+            Some(whole) => {
+                let mut text = String::new();
+                write_fields(&Map::from_iter(name.as_str().map(|name| (name.to_owned(), whole))), ["", ""], &mut text);
+                out.write_all(text.as_bytes())?;
+            }
+            None => {
+                writeln!(out, "{}:", in_one_line(&name))?;
+                document::values(json).try_for_each(|entry| out.write_all(item(&entry, "  ").as_bytes()))?;
+            }
+        }
+    }
+    write!(
+        out,
+        "{}",
+        if !as_json {
+            ""
+        } else if is_empty {
+            "{}\n"
+        } else {
+            "}\n"
+        }
+    )?;
+    out.flush()
+}
+
+/// Marks the parameters and headers whose names would read as those of a variable or file.
+fn with_plain_names(mut value: Value, has_parameters: bool) -> Value {
+    value.as_array_mut().into_iter().flatten().for_each(|item| *item = with_plain_names(item.take(), false));
+    for (name, field) in value.as_object_mut().into_iter().flatten() {
+        *field = match has_parameters {
+            true if split_source(name).is_some() => json!({PLAIN: field.take()}),
+            true => with_plain_names(field.take(), name == "headers"),
+            false => with_plain_names(field.take(), name == "config" || name == "params"),
+        };
+    }
+    value
+}
+
+fn item(value: &Value, indent: &str) -> String {
     let mut text = String::new();
-    write_fields(manifest.as_object().unwrap_or(&Map::new()), ["", ""], &mut text);
+    match value.as_object().filter(|fields| fields.values().any(is_nested)) {
+        Some(fields) => write_fields(fields, [&format!("{indent}- "), &format!("{indent}  ")], &mut text),
+        None => text.extend([indent, "- ", &in_one_line(value), "\n"]),
+    }
     text
 }
 
@@ -20,12 +86,7 @@ fn write_fields(fields: &Map<String, Value>, [first, indent]: [&str; 2], text: &
             }
             Value::Array(items) if items.iter().any(Value::is_object) => {
                 text.push('\n');
-                for item in items {
-                    match item.as_object().filter(|fields| fields.values().any(is_nested)) {
-                        Some(fields) => write_fields(fields, [&format!("{inner}- "), &format!("{inner}  ")], text),
-                        None => *text += &format!("{inner}- {}\n", in_one_line(item)),
-                    }
-                }
+                text.extend(items.iter().map(|value| item(value, &inner)));
             }
             _ => *text += &format!(" {}\n", in_one_line(value)),
         }

@@ -1,14 +1,20 @@
-//! Parses YAML, and so JSON, into a tree with line numbers. Scalars stay texts: `typing.rs` knows their types.
+//! Parses YAML, and so JSON, into trees with line numbers. Scalars stay texts: `typing.rs` knows their types.
 
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
+use config::secrets::is_secret_name;
+use management::manifest::owners::Section;
+use management::manifest::secrets::is_blank;
 use saphyr_parser::{Event, Parser, ScalarStyle, Tag};
 
 const DEPTH_MAX: usize = 32;
-/// Limits for all files with their aliases expanded.
+/// Limits for the trees in memory, with their aliases expanded.
 const VALUES_MAX: usize = 8_000_000;
 const BYTES_MAX: usize = 64 << 20;
+const NO_BREAK: &str = "it has a no-break space; type a plain one";
+pub const NO_TEMPLATES: &str =
+    "placeholders and tags are not filled in. Give a secret by a variable or file, as in password_env or password_file";
 
 /// A line, and the mistake in it.
 pub type LineFault = (u32, String);
@@ -87,22 +93,45 @@ pub struct Budget {
 struct Open {
     line: u32,
     anchor: usize,
+    is_list: bool,
     before: Budget,
     children: Vec<Rc<Node>>,
     /// The greatest depth of a child.
     depth: usize,
 }
 
-pub fn parse(text: &str, budget: &mut Budget) -> Result<Vec<Rc<Node>>, LineFault> {
+impl Open {
+    /// Returns the key whose value comes next.
+    fn key(&self) -> Option<&str> {
+        self.children.last().filter(|_| !self.is_list && self.children.len() % 2 == 1)?.text()
+    }
+}
+
+/// Returns the section whose entry has just ended, unless an alias may need its whole list.
+fn section_of(open: &[Open]) -> Option<Section> {
+    let [document @ Open { anchor: 0, .. }, Open { anchor: 0, is_list: true, .. }] = open else { return None };
+    Section::parse(document.key()?).filter(|it| *it != Section::Settings)
+}
+
+/// Returns the documents. `take` gets most entries as soon as they end, and the documents lack those.
+pub fn parse(
+    text: String,
+    budget: &mut Budget,
+    mut take: impl FnMut(Section, &Rc<Node>) -> Result<(), LineFault>,
+) -> Result<Vec<Rc<Node>>, LineFault> {
     let (mut documents, mut open) = (Vec::new(), Vec::<Open>::new());
     let mut anchors = HashMap::<usize, (Rc<Node>, Budget, usize)>::new();
-    let text = with_joined_surrogates(text);
+    let text = json_as_yaml(text)?;
     for event in Parser::new_from_str(&text) {
         let (event, span) = event.map_err(|error| syntax_fault(&text, error.marker().line(), error.info()))?;
         let (line, mut before) = (span.start.line() as u32, *budget);
         let (node, anchor, depth) = match event {
             Event::Scalar(text, style, anchor, tag) => {
-                let is_plain = !is_text_tag(tag.as_deref(), line)? && style == ScalarStyle::Plain;
+                let is_secret = || !text.is_empty() && open.last().and_then(Open::key).is_some_and(is_secret_name);
+                let is_plain = !is_text_tag(tag.as_deref(), line, is_secret)? && style == ScalarStyle::Plain;
+                if is_plain && !text.is_ascii() {
+                    check_typography(&text).map_err(|why| (line, why.to_owned()))?;
+                }
                 budget.add(Budget { values: 1, bytes: text.len() }, line)?;
                 let content = if is_plain { Content::Plain(text.into()) } else { Content::Quoted(text.into()) };
                 (Rc::new(Node { line, content }), anchor, 0)
@@ -113,9 +142,10 @@ pub fn parse(text: &str, budget: &mut Budget) -> Result<Vec<Rc<Node>>, LineFault
                 budget.add(*size, line)?;
                 (node.clone(), 0, *depth)
             }
-            Event::SequenceStart(anchor, tag) | Event::MappingStart(anchor, tag) => {
-                is_text_tag(tag.as_deref(), line)?;
-                open.push(Open { line, anchor, before, children: Vec::new(), depth: 0 });
+            Event::SequenceStart(anchor, ref tag) | Event::MappingStart(anchor, ref tag) => {
+                is_text_tag(tag.as_deref(), line, || true)?;
+                let is_list = matches!(event, Event::SequenceStart(..));
+                open.push(Open { line, anchor, is_list, before, children: Vec::new(), depth: 0 });
                 budget.add(Budget { values: 1, bytes: 0 }, line)?;
                 check_depth(open.len(), line)?;
                 continue;
@@ -123,8 +153,7 @@ pub fn parse(text: &str, budget: &mut Budget) -> Result<Vec<Rc<Node>>, LineFault
             Event::SequenceEnd | Event::MappingEnd => {
                 let Some(ended) = open.pop() else { continue };
                 before = ended.before;
-                let content =
-                    if event == Event::SequenceEnd { Content::List(ended.children) } else { to_map(&ended.children)? };
+                let content = if ended.is_list { Content::List(ended.children) } else { to_map(&ended.children)? };
                 (Rc::new(Node { line: ended.line, content }), ended.anchor, ended.depth + 1)
             }
             _ => continue,
@@ -134,12 +163,16 @@ pub fn parse(text: &str, budget: &mut Budget) -> Result<Vec<Rc<Node>>, LineFault
             let size = Budget { values: budget.values - before.values, bytes: budget.bytes - before.bytes };
             anchors.insert(anchor, (node.clone(), size, depth));
         }
-        match open.last_mut() {
-            Some(parent) => {
+        match (section_of(&open), open.last_mut()) {
+            (Some(section), _) => {
+                take(section, &node)?;
+                *budget = if anchor > 0 { *budget } else { before };
+            }
+            (_, Some(parent)) => {
                 parent.depth = parent.depth.max(depth);
                 parent.children.push(node);
             }
-            None => documents.push(node),
+            (_, None) => documents.push(node),
         }
     }
     Ok(documents)
@@ -157,11 +190,33 @@ fn check_depth(depth: usize, line: u32) -> Result<(), LineFault> {
     if depth > DEPTH_MAX { Err((line, format!("it is nested more than {DEPTH_MAX} levels deep"))) } else { Ok(()) }
 }
 
-/// Refuses all tags but those of YAML itself. The message does not quote one, as it may be a password.
-fn is_text_tag(tag: Option<&Tag>, line: u32) -> Result<bool, LineFault> {
-    match tag {
-        Some(tag) if !tag.is_yaml_core_schema() => Err((line, "a text that begins with ! needs quotes".to_owned())),
-        _ => Ok(tag.is_some_and(|tag| tag.suffix == "str")),
+/// Refuses the tags that would change a value. The message does not quote one, as it may be a password.
+fn is_text_tag(tag: Option<&Tag>, line: u32, is_secret: impl Fn() -> bool) -> Result<bool, LineFault> {
+    let Some(tag) = tag else { return Ok(false) };
+    let why = match tag.is_yaml_core_schema().then_some(&*tag.suffix) {
+        Some("str") => return Ok(true),
+        Some("int" | "float" | "bool" | "null" | "timestamp" | "seq" | "map" | "merge") => return Ok(false),
+        _ if is_secret() => NO_TEMPLATES,
+        Some(_) => "a tag such as !!binary is not read; write the plain text",
+        None => "a text that begins with ! needs quotes",
+    };
+    Err((line, why.to_owned()))
+}
+
+/// Refuses the signs that a word processor or a web page puts around a text without quotes. They would become a part of it.
+fn check_typography(text: &str) -> Result<(), &'static str> {
+    const QUOTES: [char; 8] = ['“', '”', '„', '‘', '’', '‚', '«', '»'];
+    let is_odd_space = |letter: char| is_blank(letter) && !letter.is_ascii();
+    let after_key =
+        text.trim_start_matches(|it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || "_.".contains(it));
+    let has_odd_space = |rest: &str| rest.starts_with(is_odd_space);
+    match text.strip_prefix(QUOTES) {
+        Some(rest) if rest.ends_with(QUOTES) || !rest.contains(QUOTES) => {
+            Err("it has typographic quotes; type \" or '")
+        }
+        _ if text.trim_matches(is_odd_space) != text => Err(NO_BREAK),
+        _ if after_key.strip_prefix(':').or(text.strip_prefix('-')).is_some_and(has_odd_space) => Err(NO_BREAK),
+        _ => Ok(()),
     }
 }
 
@@ -175,7 +230,7 @@ fn to_map(children: &[Rc<Node>]) -> Result<Content, LineFault> {
             _ => match key.text() {
                 Some(name) if names.insert(name) => pairs.push((key.clone(), value.clone())),
                 Some(name) => return Err((key.line, format!("{name} is given twice"))),
-                None => return Err((key.line, "a text that begins with { or [ needs quotes".to_owned())),
+                None => return Err((key.line, NO_TEMPLATES.to_owned())),
             },
         }
     }
@@ -195,9 +250,20 @@ fn syntax_fault(text: &str, line: usize, info: &str) -> LineFault {
     }
     let content = text.lines().nth(line.saturating_sub(1)).unwrap_or_default();
     let indent = &content[..content.len() - content.trim_start().len()];
+    let is_filled_in = |(at, _): (usize, &str)| {
+        let key = content[..at].rsplit([' ', '{', ',']).next().unwrap_or_default();
+        is_secret_name(key) && content[at + 1..].trim_start().starts_with(['$', '{', '%', '`'])
+    };
+    let mut nearby = text.lines().zip(1..).take(line).skip(line.saturating_sub(2));
+    if let Some((_, number)) = nearby.find(|(text, _)| text.contains(['\u{a0}', '\u{202f}'])) {
+        return (number, format!("it is no valid YAML: {info}; {NO_BREAK}"));
+    }
     let advice = match () {
         () if indent.contains('\t') => "; indent with spaces, and not with tabs",
         () if !indent.is_ascii() => "; the line begins with a no-break space",
+        () if content.match_indices(':').any(is_filled_in) => {
+            return (line as u32, format!("it is no valid YAML; {NO_TEMPLATES}"));
+        }
         () if info.contains("anchor") || info.contains("alias") => "; a text that begins with * or & needs quotes",
         () if content.contains("${") || info.contains("mapping values") => {
             "; a text with {, }, a comma or `: ` may need quotes"
@@ -207,11 +273,27 @@ fn syntax_fault(text: &str, line: usize, info: &str) -> LineFault {
     (line as u32, format!("it is no valid YAML: {info}{advice}"))
 }
 
-/// JSON writes a character beyond U+FFFF as two escapes, which YAML lacks.
-fn with_joined_surrogates(text: &str) -> std::borrow::Cow<'_, str> {
-    if !text.trim_start().starts_with('{') || serde_json::from_str::<serde::de::IgnoredAny>(text).is_err() {
-        return text.into();
+/// Returns any other text than JSON as it is.
+fn json_as_yaml(mut text: String) -> Result<String, LineFault> {
+    let start = text.len() - text.trim_start().len();
+    let Some(parsed) =
+        text[start..].starts_with(['{', '/']).then(|| serde_json::from_str::<serde::de::IgnoredAny>(&text))
+    else {
+        return Ok(text);
+    };
+    if let Err(error) = parsed {
+        let rest = text.lines().nth(error.line() - 1).and_then(|line| line.get(error.column().saturating_sub(1)..));
+        let is_comment = rest.is_some_and(|rest| rest.starts_with("//") || rest.starts_with("/*"));
+        let why = "JSON has no comments; remove this one, or write YAML";
+        return if is_comment { Err((error.line() as u32, why.to_owned())) } else { Ok(text) };
     }
+    // A map at the start of a line could be a key, so the parser would hold all its tokens.
+    text.replace_range(text[..start].rfind('\n').map_or(0, |at| at + 1)..start, "--- ");
+    Ok(if text.contains("\\ud") || text.contains("\\uD") { with_joined_surrogates(&text) } else { text })
+}
+
+/// JSON writes a character beyond U+FFFF as two escapes, which YAML lacks.
+fn with_joined_surrogates(text: &str) -> String {
     let (mut joined, mut rest) = (String::with_capacity(text.len()), text);
     while let Some(at) = rest.find('\\') {
         let pair = rest.get(at..at + 12).filter(|it| it.starts_with("\\u"));
@@ -220,5 +302,5 @@ fn with_joined_surrogates(text: &str) -> std::borrow::Cow<'_, str> {
         joined.extend(decoded);
         rest = &rest[at + if decoded.is_some() { 12 } else { 2 }..];
     }
-    (joined + rest).into()
+    joined + rest
 }
