@@ -41,9 +41,9 @@ fn started() -> (Node, Arc<Receiver>) {
     let (mut node, receiver) = (Node::new(), Receiver::start());
     fs::write(node.root.join("etc/rules.json"), "{}").unwrap();
     crate::plugins::configure(&node, "emqx_rule_engine", "rule_engine.definitions = etc/rules.json\n");
-    node.set("dashboard.api_v5", "on");
     receiver.answer_with(503);
-    data(node.start(), "POST resources", resource("web", &receiver.url));
+    node.start().ctl(&["conf", "set", "dashboard.api_v5", "on"]).ok();
+    data(&node, "POST resources", resource("web", &receiver.url));
     (node, receiver)
 }
 
