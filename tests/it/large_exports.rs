@@ -25,12 +25,15 @@ fn memory(node: &Node, name: &str) -> u64 {
     line.trim_matches(|c: char| !c.is_ascii_digit()).parse::<u64>().unwrap() >> 10
 }
 
-/// Runs `work`, and returns by how many MB the peak of the node's memory was above its start.
+/// Runs `work`, and returns by how many MB the peak of the node's memory was above its start. The pages of the program do not count.
 fn growth(node: &Node, work: impl FnOnce()) -> u64 {
+    // The first login hashes a password, which takes 19 MB.
+    ask(node, "GET brokers", "");
+    send(node, API, "admin:public", "GET /api/v4/brokers", "");
     fs::write(format!("/proc/{}/clear_refs", node.pid()), "5").unwrap();
-    let before = memory(node, "VmRSS");
+    let before = memory(node, "RssAnon");
     work();
-    memory(node, "VmHWM").saturating_sub(before)
+    memory(node, "VmHWM").saturating_sub(before + memory(node, "RssFile"))
 }
 
 #[test]
@@ -93,7 +96,7 @@ fn a_fault_in_the_last_batch_cancels_the_whole_import() {
 #[test]
 fn the_settings_of_an_export_count_for_its_messages_and_a_missing_certificate_cancels_all() {
     let (mut old, mut new) = (Node::new(), Node::named("new"));
-    new.set("retainer.max_payload_size", "1KB");
+    new.start().ctl(&["conf", "set", "retainer.max_payload_size=1KB"]).ok();
     old.start().ctl(&["conf", "set", "retainer.max_payload_size=5KB"]).ok();
     old.client("writer").retain("wide", &"x".repeat(3_000));
     ask(&old, "POST data/import", fleet(1));
@@ -110,7 +113,7 @@ fn the_settings_of_an_export_count_for_its_messages_and_a_missing_certificate_ca
     }
     let broken = old.root.join("broken.json");
     fs::write(&broken, export.to_string()).unwrap();
-    new.start().ctl(&["data", "import", broken.to_str().unwrap()]).has("nothing is imported").has("gone.").fails();
+    new.ctl(&["data", "import", broken.to_str().unwrap()]).has("nothing is imported").has("gone.").fails();
     assert!(new.retained().is_empty() && ask(&new, "GET auth_username", "")["data"] == json!([]));
 
     let done = new.json(&["data", "import", file.to_str().unwrap()]);
