@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::time::Instant;
 
-use platform::format::local_time;
+use platform::format::{local_time, read_time};
 use serde_json::{Value, json};
 
 use super::call::CommandCall;
@@ -78,11 +78,12 @@ pub(super) const COMMANDS: &[Command] = &[
 
 const PAGE_MESSAGES: u64 = 5_000;
 
-/// The command reads a time itself, as it prints times in the zone of this machine. The node explains any other text.
+/// The command reads a time itself, as it prints times in the zone of this machine.
 fn time(text: &str) -> Result<Value, String> {
-    // An age counts from the clock of the node.
-    let time = text.parse::<u64>().ok().filter(|_| !text.starts_with(['-', '+']) && text != "now");
-    Ok(time.map_or_else(|| text.into(), Value::from))
+    let time = read_time(text)?;
+    // An age counts from the clock of the node. A date such as 9999-12-31 has no number that the node would read.
+    let is_for_node = text.starts_with(['-', '+']) || text == "now" || read_time(&time.to_string()) != Ok(time);
+    Ok(if is_for_node { text.into() } else { time.into() })
 }
 
 fn dead_letters(call: &mut CommandCall<'_>) -> Outcome {

@@ -123,6 +123,6 @@ impl Parameter {
 
 /// Reads a number of seconds, or an age with its unit. Zero is refused.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
-    let seconds = text.parse().or_else(|_| config::value::duration(text).map(|age| age.as_secs()))?;
+    let seconds = text.parse().or_else(|_| config::human::age(text).map(|age| age.as_secs()))?;
     if seconds == 0 { Err("it must be at least one second".to_owned()) } else { Ok(seconds) }
 }

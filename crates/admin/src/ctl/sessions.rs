@@ -53,11 +53,11 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 fn ago(text: &str) -> Result<Value, String> {
-    Ok((platform::Clock::epoch().0 / 1_000).saturating_sub(config::value::duration(text)?.as_secs()).into())
+    Ok((platform::Clock::epoch().0 / 1_000).saturating_sub(config::human::age(text)?.as_secs()).into())
 }
 
 fn bytes(text: &str) -> Result<Value, String> {
-    Ok(config::value::byte_size(text)?.into())
+    Ok(config::human::size(text)?.into())
 }
 
 fn list(call: &mut CommandCall<'_>) -> Outcome {

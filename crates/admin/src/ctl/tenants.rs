@@ -46,7 +46,7 @@ fn count(text: &str) -> Result<Value, String> {
 }
 
 fn size(text: &str) -> Result<Value, String> {
-    limit(text, config::value::byte_size)
+    limit(text, config::human::size)
 }
 
 fn limit(text: &str, read: fn(&str) -> Result<u64, String>) -> Result<Value, String> {
