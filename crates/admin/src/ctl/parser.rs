@@ -134,9 +134,9 @@ impl Parser {
             }
             None => word == "-y" || (word == "-h" && self.program == Program::Flockmq),
         };
-        let mut words = line.iter().take_while(|word| *word != "--");
+        let (words, escaped) = line.split_at(line.iter().position(|word| word == "--").unwrap_or(line.len()));
         let is_value = |word: &str| matches.get_raw(name).into_iter().flatten().any(|value| value == word);
-        match words.find(|word| is_value(word) && is_option(word)) {
+        match words.iter().find(|word| is_value(word) && is_option(word) && !escaped.contains(word)) {
             None => Ok(()),
             Some(_) if name.starts_with(char::is_lowercase) => Err(format!("--{name} needs a value")),
             Some(word) => Err(format!("{} does not fit here", word.split('=').next().unwrap_or_default())),
@@ -211,7 +211,8 @@ fn unknown_option(row: &Command, error: &clap::Error) -> Option<String> {
 /// Words an error of clap, whose own text quotes the value.
 fn sentence(error: &clap::Error) -> String {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
-    let name = |kind| context(kind).split(' ').next().unwrap_or_default().to_owned();
+    let name =
+        |kind| context(kind).split([' ', '=']).next().unwrap_or_default().trim_matches(['<', '>', '[', ']']).to_owned();
     let (option, other) = (name(ContextKind::InvalidArg), name(ContextKind::PriorArg));
     match (error.kind(), error.source()) {
         (ErrorKind::ArgumentConflict, _) if option == other => format!("{option} is given twice"),

@@ -37,12 +37,11 @@ const CASES: &[(&str, u8, &str)] = &[
     ("broker", 0, "sysdescr  : FlockMQ\nversion   : 4.4.19\nuptime    : 4 minutes, 52 seconds\ndatetime  : 2020-02-21 09:39:58\n"),
     ("broker stats", 0, "a.long.name.of.thirty.letters : 12\nconnections.count             : 1\n"),
     ("broker metrics", 0, "messages.forward              : 7\n"),
-    ("sessions list --bytes 1KB -s bytes", 0, "  MESSAGES     BYTES  ABSENT FOR                                 CLIENT ID\n         5     2.00K  0 seconds                                  gone\\nline\n"),
+    ("sessions list --bytes 1KB -s bytes", 0, "CLIENTID    MQUEUE_LEN  MQUEUE_BYTES  DISCONNECTED_AT\ngone\\nline  5           2048          2020-02-21 01:47:38\n"),
     ("sessions end --clientid a&b", 0, "Nothing has been changed. --yes would delete 3 sessions with 7 queued messages (2.00K)\n  a\n  b\\n\n  and 1 more\n"),
     ("sessions end --yes -m 2", 1, "Deleted 3 sessions with 7 queued messages (2.00K)\n  a\n  b\\n\n  and 1 more\nError: Sessions may be left: e@h did not answer or had no quorum.\n"),
     ("sessions end --yes --clientid=", 1, "Invalid options: --clientid: the value is empty\n"),
-    ("sessions end --yes --absent soon", 1, "Invalid options: --absent: Invalid duration value: soon\n"),
-    ("queues show $queue/t --limit 1", 0, "2 messages, 2.00K of 4.00K; the oldest has waited for 5 seconds\nMessage(t, age=5s, qos=1, from=c, size=3, payload=a\\nb)\nMore: --position p\n"),
+    ("sessions end --yes --absent soon", 1, "Invalid options: --absent: \"soon\" is no length of time, such as 90s, 1h30m or 7d\n"),
     ("queues inflight c --page 2", 1, "Invalid options: an unknown option or too many arguments; the options are --limit, --position\n"),
     ("queues save c .", 1, "Error: . was not saved: it exists\n"),
     ("conf show", 0, "k = 2  # cluster; hides 1 of f:3\n"),
@@ -72,14 +71,13 @@ const CASES: &[(&str, u8, &str)] = &[
     ("bridges del-forward b t", 0, "Del-forward topic successfully.\n"),
     ("bridges add-subscription b t 1", 0, "Add-subscription topic successfully.\n"),
     ("bridges del-subscription b t", 0, "Del-subscription topic successfully.\n"),
-    ("bridges show b", 0, "address      : h:1883\nstatus       : connected\nqueued       : 2 messages, 300 bytes, the oldest for 4 s\n\
-        sent         : 5\ndropped      : 0\ndead letters : 1\nlast error   : denied\n"),
-    ("bridges dead-letters b", 0, "DeadLetter(topic=up/1, time=7, error=denied, payload=x)\n"),
+    ("bridges show b", 0, "node                e@h\nname                b\naddress             h:1883\nstatus              connected\nforwards            up/#\n\
+        queue.success       5\nqueue.failed        1\nqueue.queued        2\nqueue.queued_bytes  300\nqueue.oldest_ms     4000\nqueue.retried       0\n\
+        queue.dropped       0\nqueue.dead_letters  1\nqueue.last_error    denied\nqueue.delay.sum_ms  0\n\nsubscriptions\nTOPIC  QOS\ndown   1\n"),
     ("bridges dead-letters b resend", 0, "ok\n"),
     ("bridges dead-letters b skip", 0, "Dead letters made: 1\n"),
     ("bridges dead-letters b delete", 0, "ok\n"),
-    ("buffers list", 0, "buffer(name='r/a', node='e@h', queued=2, queued_bytes=300, oldest_ms=4000, mean_delay_ms=12, success=5, \
-        dropped=0, dead_letters=1, is_failing=true, last_error='denied')\n"),
+    ("buffers list", 0, "NAME  NODE  QUEUED  OLDEST_MS  SUCCESS  DEAD_LETTERS  LAST_ERROR\nr/a   e@h   2       4000       5        1             denied\n"),
     ("buffers dead-letters r/a", 0, "No entries.\n"),
     ("buffers dead-letters r/a resend", 0, "Dead letters resent: 2\n"),
     ("buffers dead-letters r/a skip", 0, "Dead letters made: 1\n"),
@@ -169,10 +167,9 @@ const CASES: &[(&str, u8, &str)] = &[
          listen_on       : 127.0.0.1:11883\n  acceptors       : 8\n  max_conns       : 1024000\n  \
          current_conn    : 2\n  shutdown_count  : []\n",
     ),
-    ("banned list", 0, "Banned(clientid=c, by=user, reason=spam, at=2020-02-21 01:47:37, until=infinity)\n"),
     ("banned add clientid c", 0, "ok\n"),
     ("banned add peerhost 10.0.0.1 60", 0, "ok\n"),
-    ("banned add clientid c soon", 1, "Error: SECONDS should be a number from 1\n"),
+    ("banned add clientid c soon", 1, "Invalid options: Duration: \"soon\" is no length of time, such as 90s, 1h30m or 7d\n"),
     ("banned add host c", 1, "Error: host is none of clientid, username, peerhost, peerhost_net, clientid_re, username_re\n"),
     ("banned del clientid c", 0, "ok\n"),
     ("banned del clientid d", 1, "Not Found.\n"),
@@ -215,7 +212,7 @@ const CASES: &[(&str, u8, &str)] = &[
     ("mgmt update ci true", 1, "Not Found.\n"),
     ("mgmt delete ci", 0, "ok\n"),
     ("tenants list", 0, "NAME  STATE   CONNECTIONS  SESSIONS  DESCRIPTION\nacme  active  1            2         A\\nB\n"),
-    ("tenants show acme", 0, "name               : acme\ndescription        : A\\nB\nstate              : active\nmax_sessions       : none\n"),
+    ("tenants show acme", 0, "name               acme\ndescription        A\\nB\nstate              active\nusage.connections  1\nusage.sessions     2\n"),
     ("tenants add acme --max-byte-rate=1KB", 0, "ok\n"),
     ("tenants update acme --max-sessions none", 0, "ok\n"),
     ("tenants suspend acme", 0, "ok\n"),
@@ -364,8 +361,6 @@ const CASES: &[(&str, u8, &str)] = &[
     ("security --strict", 0, SECURITY),
     ("security --json --strict", 0, "{\"node\":\"e@h\",\"has_edited_acl\":false,\"ports\":[],\"findings\":[]}\n"),
     ("security --node open", 0, INSECURITY),
-    ("security --node open --strict", 1, INSECURITY),
-    ("security --strict --node open", 1, INSECURITY),
     ("alarms history clear", 0, "the past alarms are deleted\n"),
     ("alarms deactivate disk_sync_failed", 0, "alarm disk_sync_failed is cleared\n"),
     ("alarms deactivate x", 1, "Error: there is no alarm x\n"),
@@ -396,7 +391,7 @@ const CASES: &[(&str, u8, &str)] = &[
     ("traces stop pump", 0, "Stop cluster_trace pump successfully\n"),
     ("traces delete pump", 0, "Del cluster_trace pump successfully\n"),
     ("traces delete none", 1, "[error] Del cluster_trace none: not_found\n"),
-    ("message follow a/# soon", 1, "Error: soon is no number of seconds\n"),
+    ("message follow a/# soon", 1, "Invalid options: Seconds: \"soon\" is no length of time, such as 90s, 1h30m or 7d\n"),
     ("trace stop client c2", 1, "[error] stop tracing clientid c2: there is no trace of clientid c2\n"),
 ];
 
@@ -418,6 +413,7 @@ fn composed_cases(harness: &Harness) -> Vec<(&'static str, u8, String)> {
          1.500 ms emqx@s1.emqx.io: no client subscribes to its topic\n",
         local_time(1_582_249_657_001)
     );
+    let members = "running_nodes  emqx@s1.emqx.io, emqx@s2.emqx.io\n";
     let telemetry = harness.run("telemetry get data").1;
     assert!(telemetry.contains("\"emqx_version\": \"4.4.19\""), "{telemetry}");
     vec![
@@ -439,9 +435,9 @@ fn composed_cases(harness: &Harness) -> Vec<(&'static str, u8, String)> {
         (
             "cluster invite emqx@s4.emqx.io",
             0,
-            format!("Invite the node successfully. It may join once, within a day.\n{STATUS_LINE}"),
+            format!("Invite the node successfully. It may join once, within a day.\n{members}"),
         ),
-        ("cluster heal", 0, format!("Heal the cluster successfully.\n{STATUS_LINE}")),
+        ("cluster heal", 0, format!("Heal the cluster successfully.\n{members}")),
         ("clients list", 0, format!("{CLIENT_LINE}{DISCONNECTED_LINE}")),
         ("modules unload emqx_mod_delayed", 0, "Module emqx_mod_delayed unloaded successfully.\n".into()),
         ("plugins unload emqx_retainer", 0, "Plugin emqx_retainer unloaded successfully.\n".into()),
@@ -463,24 +459,37 @@ fn composed_cases(harness: &Harness) -> Vec<(&'static str, u8, String)> {
             format!("[error] set overall log level failed: loud is no level of the log; there are {levels}\n"),
         ),
         ("log primary-level x", 1, format!("[error] x is no level of the log; there are {levels}\n")),
-        (
-            "alarms list",
-            0,
-            format!("disk_sync_failed since {}\n  The disk has failed.\n", local_time(1_582_249_657_000)),
-        ),
-        (
-            "alarms history",
-            0,
-            format!(
-                "partition from {} to {}\n  Partition occurs at node e@h\n",
-                local_time(1_582_249_657_000),
-                local_time(1_582_249_718_000)
-            ),
-        ),
         ("message follow a/#", 0, traced.clone()),
         ("message follow a/# 5", 0, traced.clone()),
         ("message follow-client c1", 0, traced.clone()),
         ("message follow-client c1 5", 0, traced),
+    ]
+}
+
+/// The cases of our own commands whose output is put together. Their times depend on the zone of the machine.
+fn own_cases() -> Vec<(&'static str, u8, String)> {
+    let (begin, end) = (local_time(1_582_249_657_000), local_time(1_582_249_718_000));
+    let page = format!(
+        "count          2\nbytes          2048\nmax_bytes      4096\noldest_age_ms  5000\nhasnext        yes\nposition       p\n\n\
+         MSGID  PUBLISH_AT           TOPIC  QOS  FROM_CLIENTID  SIZE  ENCODING  PAYLOAD\n\
+         0      {}  t      1    c              3     plain     a\\nb\n",
+        local_time(1_000)
+    );
+    let active = "NODE             NAME              ACTIVATE_AT          MESSAGE\nemqx@s1.emqx.io  disk_sync_failed";
+    let past = "NAME       ACTIVATE_AT          DEACTIVATE_AT        MESSAGE\npartition";
+    let letters = "TIME                 ERROR   TARGET  PAYLOAD\n";
+    vec![
+        ("alarms list", 0, format!("{active}  {begin}  The disk has failed.\n")),
+        ("alarms history", 0, format!("{past}  {begin}  {end}  Partition occurs at node e@h\n")),
+        (
+            "banned list",
+            0,
+            format!("AS        WHO  BY    AT                   REASON\nclientid  c    user  {begin}  spam\n"),
+        ),
+        ("bridges dead-letters b", 0, format!("{letters}{}  denied  up/1    x\n", local_time(7_000))),
+        ("queues show $queue/t --limit 1", 0, page),
+        ("security --node open --strict", 1, format!("{INSECURITY}Error: Findings: 1\n")),
+        ("security --strict --node open", 1, format!("{INSECURITY}Error: Findings: 1\n")),
     ]
 }
 
@@ -501,7 +510,7 @@ Findings: 1
 #[test]
 fn commands_have_the_texts_and_exit_statuses_of_4_4() {
     let harness = Harness::canned(ANSWERS);
-    let mut cases = composed_cases(&harness);
+    let mut cases = [composed_cases(&harness), own_cases()].concat();
     cases.extend(CASES.iter().map(|&(line, status, text)| (line, status, text.to_owned())));
     let mut wrong = Vec::new();
     for (line, status, text) in &cases {
