@@ -105,7 +105,7 @@ fn bans_of_networks_and_patterns_end_connections_on_all_nodes() {
     node.ctl(&["banned", "add", "peerhost_net", "127.1.2.3/8"]).ok();
     spared.ended();
     assert_eq!(other.connect("any").refused(), BANNED);
-    other.ctl(&["banned", "list"]).has("peerhost_net=127.0.0.0/8").ok();
+    other.ctl(&["banned", "list"]).has("peerhost_net  127.0.0.0/8").ok();
     other.ctl(&["banned", "del", "peerhost_net", "127.0.0.0/8"]).ok();
     other.client("any").ping();
 }

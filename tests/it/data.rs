@@ -40,7 +40,7 @@ fn an_export_of_4_4_comes_in_whole_and_goes_on_to_another_cluster() {
 
     let is_whole = |node: &Node| {
         node.connect("a").login("joe", "public").open();
-        node.ctl(&["banned", "list"]).has("peerhost=192.0.2.7").has("clientid=thief").ok();
+        node.ctl(&["banned", "list"]).has("peerhost  192.0.2.7").has("clientid  thief").ok();
         node.ctl(&["rules", "list"]).has("rule:837208").ok();
         node.ctl(&["acl", "list"]).has("plant/#").has("free/#").ok();
         assert_eq!(send(node, API, "ci:plain-secret", "GET /api/v4/brokers", "").status, 200);

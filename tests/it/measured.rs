@@ -46,7 +46,7 @@ fn the_messages_of_a_topic_are_counted_on_all_nodes() {
     until("there is a rate", || {
         ask(&nodes[1], "GET topic-metrics/a%2Fb", "")["data"]["messages.in.rate"].as_f64().unwrap() > 0.0
     });
-    nodes[1].ctl(&["topic-metrics", "list"]).has("a/b: in 4 (");
+    assert_eq!(nodes[1].ctl(&["topic-metrics", "list"]).rows()[1][..2], ["a/b", "4"]);
     nodes[1].ctl(&["topic-metrics", "delete", "a/b"]).ok();
     assert_eq!(ask(&nodes[0], "GET topic-metrics", "")["data"], json!([]));
     assert_eq!(ask(&nodes[0], "GET topic-metrics/a%2Fb", "")["data"], json!({}));

@@ -21,7 +21,8 @@ pub(super) const COMMANDS: &[Command] = &[
         .text("the past alarms are deleted"),
     command("alarms deactivate <Name>", "Clear an alarm of this node")
         .post("alarms/deactivated")
-        .text("alarm {Name} is cleared"),
+        .text("alarm {Name} is cleared")
+        .refusal("[error] {cause}"),
 ];
 
 /// This list has a row with an error for a node that does not answer.

@@ -71,16 +71,6 @@ pub enum ModuleList {
     Plugins,
 }
 
-impl ModuleList {
-    /// Returns the name of this list in REST paths.
-    pub fn word(self) -> &'static str {
-        match self {
-            ModuleList::Modules => "modules",
-            ModuleList::Plugins => "plugins",
-        }
-    }
-}
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ModuleChange {
     Load,

@@ -363,7 +363,7 @@ const CASES: &[(&str, u8, &str)] = &[
     ("security --node open", 0, INSECURITY),
     ("alarms history clear", 0, "the past alarms are deleted\n"),
     ("alarms deactivate disk_sync_failed", 0, "alarm disk_sync_failed is cleared\n"),
-    ("alarms deactivate x", 1, "Error: there is no alarm x\n"),
+    ("alarms deactivate x", 1, "[error] there is no alarm x\n"),
     ("trace list", 0, "Trace(clientid=c1, level=debug, destination=\"log/c1.log\")\n"),
     ("trace start client c2 log/c2.log", 0, "trace clientid c2 successfully\n"),
     ("trace start client c2 log/c2.log debug", 0, "trace clientid c2 successfully\n"),
