@@ -106,7 +106,7 @@ fn the_web_hook_has_a_time_limit_and_a_time_to_live() {
     load(&node, &url, "message.publish", "web.hook.request_timeout = 70ms");
     node.client("device").publish("status", "online", 1);
     becomes(json!(true), || status("last_error").to_string().contains("within 70ms").into());
-    load(&node, &url, "message.publish", "web.hook.request_timeout = 70ms\nweb.hook.request_ttl = 1ms");
+    node.ctl(&["conf", "set", "web.hook.request_ttl=1ms", "--yes"]).ok();
     becomes(Value::from(1), || status("dropped"));
 }
 

@@ -122,7 +122,7 @@ fn the_example_survives_an_outage_a_hang_and_a_refusal() {
     kafka.process.freeze();
     node.client("last").publish("sensors/last", "{}", 1);
     data(&node, "DELETE rules/readings", Value::Null);
-    data(&node, "DELETE resources/kafka", Value::Null);
+    data(&node, "DELETE resources/kafka?yes=true", Value::Null);
     becomes(json!(false), || has_kafka_threads(&node).into());
 }
 

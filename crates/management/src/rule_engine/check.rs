@@ -220,8 +220,10 @@ impl Checked for Rule {
                 Invalid { warnings: warnings.unwrap_or_default(), ..at("actions")(why) }
             }
         })?;
+        // The names of parameters and fields can be checked without the resource.
+        let named = if draft.knowledge == Knowledge::Cluster { &trial } else { &*self };
         let mistake =
-            draft.refuse_mistake(|| warnings::refuse_rule_mistakes(&trial, earlier, &resources, &draft.environment));
+            draft.refuse_mistake(|| warnings::refuse_rule_mistakes(named, earlier, &resources, &draft.environment));
         mistake.map_err(|why| at(if why.starts_with("line ") { "rawsql" } else { "actions" })(why))?;
         find_silence(&trial, &statement, draft).map(at("rawsql")).map_or(Ok(()), Err)?;
         let warnings = warn(&statement, &trial);

@@ -178,7 +178,13 @@ impl Tables {
             self.resources.by_id.get(&old.id).is_none_or(|new| new.type_name != old.type_name).then(|| old.clone())
         };
         if !self.resources.changed.is_empty() {
-            found.extend(self.retired().filter(|it| it.resource.is_none() && lost_resource(it).is_some()).cloned());
+            let is_outdated = |it: &&Retired| {
+                let is_later = |last: Resource| {
+                    it.resource.as_ref().is_none_or(|old| old.type_name == last.type_name && *old != last)
+                };
+                lost_resource(it).is_some_and(is_later)
+            };
+            found.extend(self.retired().filter(is_outdated).cloned());
         }
         found.into_iter().map(|retired| Retired { resource: lost_resource(&retired), ..retired }).collect()
     }
