@@ -102,5 +102,5 @@ await step("switching off a rule with at_least_once tells the price", async () =
   await open("rules/list/ovens");
   await badge("unreachable").waitFor();
   await act("Delete");
-  await send("DELETE", "resources/db");
+  await send("DELETE", "resources/db?yes=true");
 });

@@ -74,7 +74,7 @@ await step("a rule writes to PostgreSQL, and its buffer shows a backlog and a de
     await shows("Mean delay", "At least once");
     await picture("sink rule");
     await act("Delete");
-    await send("DELETE", "resources/plant-db");
+    await send("DELETE", "resources/plant-db?yes=true");
   }),
 );
 
