@@ -50,9 +50,8 @@ struct Cluster {
 impl Cluster {
     fn start() -> Cluster {
         let mut node = Node::new();
-        node.set("dashboard.api_v5", "on");
-        node.set("auth.mnesia.password_hash", "sha256");
-        node.start().ctl(&["tenants", "add", "acme"]).ok();
+        node.start().ctl(&["conf", "set", "dashboard.api_v5", "on"]).ok();
+        node.ctl(&["tenants", "add", "acme"]).ok();
         let api = Api::admin(&node).with_header("Prefer", "format=extended, handling=strict");
         api.post("authentication", json!({"mechanism": "password_based", "backend": "built_in_database"})).expect(200);
         api.post("authorization/sources", json!({"type": "built_in_database"})).expect(204);
@@ -224,6 +223,7 @@ fn bad_entries() -> Vec<(&'static str, Value, &'static [&'static str])> {
         ("tenants", json!({"name": "Bolt"}), &["lower-case"]),
         ("tenants", json!({"limits": {"max_conections": 5}}), &["max_conections"]),
         ("tenants", json!({"limits": {"max_connections": 0}}), &["from 1"]),
+        ("tenants", json!({"limits": {"max_byte_rate": "1MBit"}}), &["1MBit"]),
         ("tenants", json!({"limits": {"max_stored_bytes": "plenty"}}), &["plenty"]),
     ]
 }

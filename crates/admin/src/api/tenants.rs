@@ -2,7 +2,8 @@
 
 use auth::{Tenant, TenantLimits, TenantState};
 use management::Admin;
-use management::tenants::changes::{self, TenantChange, TenantDeletion, check_name, check_not_deleting, create};
+use management::Policy;
+use management::tenants::changes::{self, TenantChange, TenantDeletion, check_not_deleting};
 use management::tenants::find;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -57,10 +58,7 @@ async fn one(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn add(admin: &Admin, request: Request) -> Result<Answer> {
     let change: TenantChange = request.body()?;
-    let name = change.name.clone().unwrap_or_default();
-    check_name(&name)?;
-    let tenant = create(admin, &name, change.apply(Tenant::default())?).await?;
-    Answer::data(&TenantJson::new(admin, name, tenant))
+    write(admin, change.name.clone().unwrap_or_default(), change, Policy::Add).await
 }
 
 async fn update(admin: &Admin, request: Request) -> Result<Answer> {
@@ -68,17 +66,17 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     if change.name.as_ref().is_some_and(|name| *name != request.path_part("name")) {
         return Err(Refusal::bad_parameter("the name of a tenant cannot change"));
     }
-    edit(admin, &request, |tenant| change.apply(tenant)).await
+    write(admin, named_by(admin, &request)?.0, change, Policy::Change).await
 }
 
 async fn set_state(admin: &Admin, state: TenantState, request: Request) -> Result<Answer> {
     request.check_filters(&[])?;
-    edit(admin, &request, |tenant| Ok(Tenant { state, ..tenant })).await
+    let change = TenantChange { state: Some(state), ..TenantChange::default() };
+    write(admin, named_by(admin, &request)?.0, change, Policy::Change).await
 }
 
-async fn edit(admin: &Admin, request: &Request, change: impl FnOnce(Tenant) -> Result<Tenant>) -> Result<Answer> {
-    let (name, _) = named_by(admin, request)?;
-    let tenant = changes::edit(admin, &name, change).await?;
+async fn write(admin: &Admin, name: String, change: TenantChange, policy: Policy) -> Result<Answer> {
+    let tenant = changes::write_one(admin, &name, change, policy).await?;
     Answer::data(&TenantJson::new(admin, name, tenant))
 }
 

@@ -115,11 +115,11 @@ impl Parser {
                 if matches.get_flag(name) {
                     given[name] = true.into();
                 }
-            } else if let Some(values) = matches.get_many::<Value>(name) {
+            } else if let Some(mut values) = matches.get_many::<Value>(name) {
                 self.refuse_options_as_values(&matches, name, line)?;
                 let is_list = row.pattern().any(|word| word == Word::Repeated(name));
                 given[name] =
-                    if is_list { values.cloned().collect() } else { values.cloned().next().unwrap_or_default() };
+                    if is_list { values.cloned().collect() } else { values.next().cloned().unwrap_or_default() };
             }
         }
         Ok(given)

@@ -1,4 +1,4 @@
-//! Creates, changes, suspends and deletes tenants (ADR 0136).
+//! The one form, check and write of a tenant (ADR 0136, 0173).
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::{Tombstone, check_capacity, deletion, find, references, suspension};
 use crate::access::records;
 use crate::plugins::handle::ApplyMode;
 use crate::streams::writer::check_tenant_limit;
-use crate::{Admin, Code, Consent, Refusal, Result, Scope, query, query_table, silent};
+use crate::{Admin, Code, Consent, Policy, Refusal, Result, Scope, query, query_table, silent};
 
 const DESCRIPTION_BYTES_MAX: usize = 1_024;
 /// The largest value of a limit. JavaScript holds it exactly.
@@ -36,43 +36,60 @@ query_table! {
 }
 
 /// A misspelt field is refused, as it would leave a tenant without its limit.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TenantChange {
     pub name: Option<String>,
     pub description: Option<String>,
     #[schemars(with = "Option<TenantLimits>")]
     pub limits: Option<Map<String, Value>>,
+    #[serde(skip)]
+    pub state: Option<TenantState>,
 }
 
 impl TenantChange {
-    pub fn apply(self, tenant: Tenant) -> Result<Tenant> {
+    /// Returns the change that gives a tenant all these values, and removes its other limits.
+    pub fn to(Tenant { description, state, limits, .. }: Tenant) -> TenantChange {
+        let limits = json!(limits).as_object().cloned();
+        TenantChange { name: None, description: Some(description), limits, state: Some(state) }
+    }
+
+    /// Returns the changed tenant, or the mistake that needs no cluster.
+    pub fn apply(self, name: &str, tenant: Tenant) -> Result<Tenant> {
+        if !mqtt::tenant::is_valid_name(name) {
+            let why = "the name of a tenant has 1 to 64 lower-case letters, digits, -, _ or ., and begins with a letter or digit";
+            return Err(Refusal::of_field("name", why));
+        }
         let description = self.description.unwrap_or(tenant.description);
         if description.len() > DESCRIPTION_BYTES_MAX {
-            return Err(Refusal::bad_parameter(format!("a description has at most {DESCRIPTION_BYTES_MAX} bytes")));
+            return Err(Refusal::of_field(
+                "description",
+                format!("a description has at most {DESCRIPTION_BYTES_MAX} bytes"),
+            ));
         }
         let mut limits = json!(tenant.limits);
-        for (name, mut value) in self.limits.unwrap_or_default() {
+        for (name, value) in self.limits.unwrap_or_default() {
             if limits.get(&name).is_none() {
                 let known = Vec::from_iter(limits.as_object().into_iter().flat_map(Map::keys).cloned()).join(", ");
-                return Err(Refusal::bad_parameter(format!("there is no limit {name}; the limits are {known}")));
+                return Err(Refusal::of_field("limits", format!("there is no limit {name}; the limits are {known}")));
             }
-            if let Some(text) = value.as_str().filter(|_| name.contains("bytes")) {
-                value =
-                    config::human::size(text).map_err(|why| Refusal::bad_parameter(format!("{name}: {why}")))?.into();
-            }
-            if !value.is_null() && !value.as_u64().is_some_and(|number| (1..=LIMIT_MAX).contains(&number)) {
-                let why = format!("{name} must be a whole number from 1 to {LIMIT_MAX}, or null for no limit");
-                return Err(Refusal::bad_parameter(why));
-            }
-            limits[name] = value;
+            limits[&name] = read_limit(&name, &value).map_err(|why| Refusal::of_field("limits", why))?.into();
         }
-        Ok(Tenant {
-            description,
-            limits: serde_json::from_value(limits).map_err(|why| Refusal::bad_parameter(why.to_string()))?,
-            ..tenant
-        })
+        let limits = serde_json::from_value(limits).map_err(|why| Refusal::bad_parameter(why.to_string()))?;
+        Ok(Tenant { description, limits, state: self.state.unwrap_or(tenant.state), ..tenant })
     }
+}
+
+fn read_limit(name: &str, value: &Value) -> std::result::Result<Option<u64>, String> {
+    let number = match value {
+        Value::Null => return Ok(None),
+        Value::String(text) if name.contains("byte") => {
+            Some(config::human::size(text).map_err(|why| format!("{name}: {why}"))?)
+        }
+        other => other.as_u64(),
+    };
+    let refusal = || format!("{name} must be a whole number from 1 to {LIMIT_MAX}, or null for no limit");
+    number.filter(|number| (1..=LIMIT_MAX).contains(number)).map(Some).ok_or_else(refusal)
 }
 
 /// The data that a deletion removes, or would.
@@ -85,12 +102,6 @@ pub struct TenantDeletion {
     pub data: TenantData,
 }
 
-pub fn check_name(name: &str) -> Result<()> {
-    let why =
-        "the name of a tenant has 1 to 64 lower-case letters, digits, -, _ or ., and begins with a letter or digit";
-    mqtt::tenant::is_valid_name(name).then_some(()).ok_or_else(|| Refusal::bad_parameter(why))
-}
-
 /// Refuses the name of a deleted tenant while something may still belong to that one.
 pub async fn check_reuse(admin: &Admin, name: &str) -> Result<()> {
     let Some(tombstone) = Tombstone::find(&admin.node, name) else { return Ok(()) };
@@ -100,43 +111,60 @@ pub async fn check_reuse(admin: &Admin, name: &str) -> Result<()> {
     tombstone.missed_by(name, &admin.node.cluster_status().await).map_or(Ok(()), |why| Err(not_ready(why)))
 }
 
-/// Adds a tenant, and returns it with its time of creation.
-pub async fn create(admin: &Admin, name: &str, tenant: Tenant) -> Result<Tenant> {
-    let (node, tenant) = (&admin.node, Tenant { created_at: Clock::epoch().0, ..tenant });
-    let turn = TURN.lock().await;
-    if let Some(known) = find(node, name) {
-        check_not_deleting(name, &known)?;
-        return Err(Refusal::new(Code::BadRequest, "existed", format!("the tenant {name} exists already")));
-    }
-    check_capacity(node, 1).map_err(not_ready)?;
-    check_reuse(admin, name).await?;
-    if !deletion::clear_name(admin, name).await {
-        return Err(not_ready(format!("a node may still have data of the former tenant {name}: try again")));
-    }
-    write(node, name, &tenant).await?;
-    drop(turn);
-    apply_state(admin, name, Some(tenant.state)).await.map(|()| tenant)
-}
-
-pub async fn edit(admin: &Admin, name: &str, change: impl FnOnce(Tenant) -> Result<Tenant>) -> Result<Tenant> {
-    let checked = |before| {
-        let tenant = change(before)?;
-        let fits = check_tenant_limit(&admin.node, name, tenant.limits.max_stored_bytes, None);
-        fits.map(|()| tenant).map_err(|(field, why)| Refusal::of_field(field, why))
+/// Like [`write`] for one tenant, whose new limit must also fit its streams.
+pub async fn write_one(admin: &Admin, name: &str, change: TenantChange, policy: Policy) -> Result<Tenant> {
+    let fits = |name: &str, tenant: &Tenant| {
+        let checked = check_tenant_limit(&admin.node, name, tenant.limits.max_stored_bytes, None);
+        checked.map_err(|(field, why)| Refusal::of_field(field, why))
     };
-    edit_planned(admin, name, checked).await
+    write(admin, vec![(name.to_owned(), change)], policy, fits).await?.pop().ok_or_else(no_such_tenant)
 }
 
-/// Like [`edit`], for a plan that has checked the limit against the streams that it leaves.
-pub async fn edit_planned(admin: &Admin, name: &str, change: impl FnOnce(Tenant) -> Result<Tenant>) -> Result<Tenant> {
-    let turn = TURN.lock().await;
-    let before = existing(&admin.node, name)?;
-    check_not_deleting(name, &before)?;
-    let tenant = change(before)?;
-    write(&admin.node, name, &tenant).await?;
+/// Writes all tenants, or none, and returns them. `fits` checks a tenant against the streams that it will have.
+pub async fn write(
+    admin: &Admin,
+    changes: Vec<(String, TenantChange)>,
+    policy: Policy,
+    fits: impl Fn(&str, &Tenant) -> Result<()>,
+) -> Result<Vec<Tenant>> {
+    let (node, turn) = (&admin.node, TURN.lock().await);
+    let (mut written, mut added) = (Vec::new(), 0);
+    for (name, change) in changes {
+        let known = find(node, &name);
+        let new = Tenant { created_at: Clock::epoch().0, ..Tenant::default() };
+        let tenant = change.apply(&name, known.clone().unwrap_or(new))?;
+        known.as_ref().map_or(Ok(()), |known| check_not_deleting(&name, known))?;
+        let in_own_words = |refusal: Refusal| match known {
+            Some(_) => Refusal::new(Code::BadRequest, refusal.error, format!("the tenant {name} exists already")),
+            None => no_such_tenant(),
+        };
+        if policy.admits(known.is_some(), "tenant", &name).map_err(in_own_words)? {
+            fits(&name, &tenant)?;
+            if known.is_none() {
+                added += 1;
+                check_capacity(node, added).map_err(not_ready)?;
+                clear_name(admin, &name).await?;
+            }
+            written.push((name, tenant));
+        }
+    }
+    records::write_many(node, written.iter().map(|(name, it)| (Tenant::key(name), records::encode(it))).collect())
+        .await?;
     drop(turn);
-    apply_state(admin, name, Some(tenant.state)).await?;
-    Ok(tenant)
+    // A node gets the records in their order, and one suspension disconnects the clients of all.
+    let earlier = written.split_last().map_or(&[][..], |(_, earlier)| earlier);
+    let suspended = earlier.iter().rfind(|(_, tenant)| tenant.state == TenantState::Suspended);
+    for (name, tenant) in written.last().into_iter().chain(suspended) {
+        apply_state(admin, name, Some(tenant.state)).await?;
+    }
+    Ok(written.into_iter().map(|(_, tenant)| tenant).collect())
+}
+
+/// Makes sure that nothing of a former tenant has this name.
+async fn clear_name(admin: &Admin, name: &str) -> Result<()> {
+    check_reuse(admin, name).await?;
+    let refusal = || not_ready(format!("a node may still have data of the former tenant {name}: try again"));
+    deletion::clear_name(admin, name).await.then_some(()).ok_or_else(refusal)
 }
 
 /// Returns the data that goes, and warnings.
@@ -159,7 +187,8 @@ pub async fn delete(
     let tenant = existing(node, name)?;
     if tenant.state != TenantState::Deleting {
         losses.allow(consent)?;
-        write(node, name, &Tenant { state: TenantState::Deleting, ..tenant }).await?;
+        let record = json!(Tenant { state: TenantState::Deleting, ..tenant });
+        records::write(node, vec![(Tenant::key(name), Some(record))]).await?;
     }
     drop(turn);
     let is_deleted = silent::missing_nodes().is_empty() && await_state(node, name, None, DELETION_WAIT).await;
@@ -180,10 +209,6 @@ pub fn check_not_deleting(name: &str, tenant: &Tenant) -> Result<()> {
 
 fn not_ready(why: String) -> Refusal {
     Refusal::new(Code::BadRequest, "cluster_not_ready", why)
-}
-
-async fn write(node: &Node, name: &str, tenant: &Tenant) -> Result<()> {
-    records::write(node, vec![(Tenant::key(name), Some(json!(tenant)))]).await
 }
 
 /// Waits until the running members act on a state, so that the caller's next request may go to any of them.

@@ -321,18 +321,18 @@ fn parse_ban_rule(row: &Value) -> Option<Record> {
     Some(Record::new("bans", Ban::key(kind, who), json!(ban)))
 }
 
-fn parse_tenant(value: &Value) -> Option<Tenant> {
+fn parse_tenant(name: &str, value: &Value) -> Option<Tenant> {
     let tenant = Tenant::deserialize(value).ok().filter(|it| it.state != TenantState::Deleting)?;
     // A later release may export a limit that this one lacks. That is harmless while it is not set.
     let limits = value["limits"].as_object()?.clone().into_iter().filter(|(_, limit)| !limit.is_null());
-    TenantChange { name: None, description: None, limits: Some(limits.collect()) }.apply(tenant).ok()
+    TenantChange { limits: Some(limits.collect()), ..TenantChange::default() }.apply(name, tenant).ok()
 }
 
 /// Logins are encoded again, as an edited file may have `hash` in place of `tenant_hash`.
 fn parse_tenant_record(key: Vec<u8>, content: TenantRecord, value: &Value) -> Option<Record> {
     let account = || Some(json!(serde_json::from_value::<Account>(value.clone()).ok()?));
     let (kind, value) = match content {
-        TenantRecord::Tenant => ("tenants", json!(parse_tenant(value)?)),
+        TenantRecord::Tenant => ("tenants", json!(parse_tenant(super::writer::split_key(&key)?.2, value)?)),
         TenantRecord::User => ("users", json!(User::deserialize(value).ok()?)),
         TenantRecord::Account(AccountKind::User) => ("dashboard users", account()?),
         TenantRecord::Account(AccountKind::Application) => ("applications", account()?),

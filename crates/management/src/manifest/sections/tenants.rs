@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use auth::{Tenant, TenantState};
+use futures_util::future::try_join_all;
 use node::Node;
 use serde_json::{Map, Value, json};
 
@@ -14,9 +15,11 @@ use crate::plugins::handle::ApplyMode;
 use crate::refusal::Mistake;
 use crate::tenants::changes::{self as tenants, TenantChange};
 use crate::tenants::{check_capacity, find};
-use crate::{Admin, Result};
+use crate::{Admin, Consent, Policy, Result};
 
 const SECTION: Section = Section::Tenants;
+/// Number of tenants that are deleted at the same time, and so share the rounds of a deletion.
+const DELETIONS_MAX: usize = 32;
 
 pub struct Writes {
     written: Vec<(String, Tenant)>,
@@ -32,10 +35,9 @@ pub fn check<'a>(entries: &'a [TenantEntry], plan: &mut Plan) -> Vec<(usize, &'a
 }
 
 fn to_tenant(TenantEntry { name, description, state, limits }: &TenantEntry) -> std::result::Result<Tenant, Mistake> {
-    tenants::check_name(name).map_err(|why| ("name", why.message))?;
     let state = if *state == TenantAdmission::Active { TenantState::Active } else { TenantState::Suspended };
-    let change = TenantChange { name: None, description: Some(description.clone()), limits: Some(limits.clone()) };
-    change.apply(Tenant { state, ..Tenant::default() }).map_err(|why| ("", why.message))
+    let (description, limits) = (Some(description.clone()), Some(limits.clone()));
+    Ok(TenantChange { name: None, description, limits, state: Some(state) }.apply(name, Tenant::default())?)
 }
 
 /// Returns the `max_stored_bytes` of the valid entries, with their positions and names.
@@ -86,24 +88,18 @@ pub async fn plan(admin: &Admin, entries: &[TenantEntry], plan: &mut Plan) -> Wr
 
 impl Writes {
     pub async fn write(&self, admin: &Admin) -> Result<()> {
-        progress::begin_step("tenants", self.written.len());
-        for (name, tenant) in &self.written {
-            if find(&admin.node, name).is_none() {
-                tenants::create(admin, name, tenant.clone()).await?;
-            } else {
-                let replace = |old: Tenant| Ok(Tenant { created_at: old.created_at, ..tenant.clone() });
-                tenants::edit_planned(admin, name, replace).await?;
-            }
-            progress::advance();
-        }
-        Ok(())
+        progress::begin_step("tenants", 0);
+        let changes = self.written.iter().map(|(name, tenant)| (name.clone(), TenantChange::to(tenant.clone())));
+        // The plan has checked the limits against the streams that it leaves.
+        tenants::write(admin, changes.collect(), Policy::Replace, |_, _| Ok(())).await.map(drop)
     }
 
     pub async fn remove(&self, admin: &Admin) -> Result<()> {
         progress::begin_step("deleting tenants", self.removed.len());
-        for EntryKey(_, name, ..) in &self.removed {
-            tenants::delete(admin, name, ApplyMode::Apply, crate::Consent::Given).await?;
-            progress::advance();
+        for batch in self.removed.chunks(DELETIONS_MAX) {
+            try_join_all(batch.iter().map(|key| tenants::delete(admin, &key.1, ApplyMode::Apply, Consent::Given)))
+                .await?;
+            batch.iter().for_each(|_| progress::advance());
         }
         Ok(())
     }
