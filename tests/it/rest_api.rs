@@ -335,7 +335,7 @@ fn messages_are_published_retained_delayed_and_counted() {
     );
     assert_eq!(client.message().topic, "d");
     check(&node, &format!("DELETE delayed/{}", data(&node, "delayed")[0]["id"].as_str().unwrap()));
-    check_commands(&node, 0, "retainer clean +/ä/# => Cleaned 1 retained messages");
+    check_commands(&node, 0, "retainer clean +/ä/# --yes => Cleaned 1 retained messages");
 }
 
 #[test]

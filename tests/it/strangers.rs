@@ -150,7 +150,7 @@ fn the_session_of_a_refused_device_outlasts_its_expiry() {
         assert!(connect.attempt().is_none());
         until("the session is held", || node.flockmq(&["clients", "show", id, "--json"]).ok().contains("2592001"));
     }
-    node.ctl(&["conf", "set", "zone.external.session_expiry_interval", "1s"]).ok();
+    node.ctl(&["conf", "set", "zone.external.session_expiry_interval", "1s", "--yes"]).ok();
     until("the device that has not tried loses its session", || !has_session("absent"));
     node.ctl(&["conf", "set", "allow_anonymous=true", "acl_nomatch=allow"]).ok();
     for connect in [device("anonymous"), device("no-rule").login("ann", "secret")] {

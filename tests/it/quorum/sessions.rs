@@ -37,7 +37,7 @@ fn operators_see_and_change_sessions_without_a_connection() {
         let status = nodes[1].ctl(&["durable", "status"]).out;
         status.contains("1 replicated session with 2 messages") && status.contains(role)
     });
-    nodes[0].ctl(&["banned", "add", "clientid", "device"]).ok();
+    nodes[0].ctl(&["banned", "add", "clientid", "device", "--yes"]).ok();
     until("the ban has ended the session", || replica(&nodes[1])["sessions"] == 0);
 }
 

@@ -182,17 +182,20 @@ async fn join(admin: &Admin, request: Request) -> Result<Answer> {
     if body.dry_run {
         return Answer::data(&plan_join(admin, target).await?);
     }
-    let (mut losses, mut unsent) = (Holdings { records: 0, ..departure::hand_over(admin).await }.losses(), 0);
+    // A join that is going to fail moves no data.
+    if node.has_peers() && matches!(plan_join(admin, target.clone()).await, Ok(JoinAnswer::Plan(_))) {
+        departure::hand_over(admin).await;
+    }
+    // The records are counted after their last chance to be sent.
+    let mut losses = Holdings { records: 0, ..Holdings::of_this_node(admin).await }.losses();
     // A former cluster keeps its retained messages and replicated records.
     if !is_member(node).await {
         losses = losses.and_retained(losses::count_retained(node, |_| true).await);
-        unsent = admin
-            .integration
-            .delivery
-            .count_records(|_, it, _| it.subject.is_some() && it.storage == Storage::Replicated);
+        let delivery = &admin.integration.delivery;
+        let unsent = delivery.count_records(|_, it, _| it.subject.is_some() && it.storage == Storage::Replicated);
+        let stay = format!("{unsent} replicated records stay unsent until the cluster has a rule with their ids");
+        losses.0.extend((unsent > 0).then_some(stay));
     }
-    let stay = || format!("{unsent} replicated records stay unsent until the cluster has a rule with their ids");
-    losses.0.extend((unsent > 0).then(stay));
     let change = change_membership(node, target, Command::Join).await?.with_losses(losses);
     management::rule_engine::rollout::admit_clients_after_join(admin).await;
     node.wait_for_replica().await;
