@@ -9,25 +9,27 @@ use crate::tenants::{PASSWORD, add_tenant, platform};
 fn records_with_the_longest_names_reach_the_disks_of_all_nodes() {
     let mut nodes = cluster(2);
     add_tenant(&nodes[0], "acme");
-    let (name, in_tenant) = ("x".repeat(65_535), "y".repeat(65_535 - "$tenants/acme/".len()));
-    let rule = |kind: &str, name: &str| json!({kind: name, "topic": "t", "action": "pub", "access": "deny"});
+    let name = "x".repeat(65_535);
     let records = [
         ("auth_username", "auth_username", json!({"username": name, "password": PASSWORD})),
         ("auth_clientid", "auth_clientid", json!({"clientid": name, "password": PASSWORD})),
-        ("acl", "acl/username", rule("username", &name)),
-        ("acl?_tenant=acme", "acl/clientid?_tenant=acme", rule("clientid", &in_tenant)),
+        ("acl", "acl/username", json!({"username": name, "topic": "t", "action": "pub", "access": "deny"})),
         ("banned", "banned", json!({"who": name, "as": "username"})),
-        ("banned?_tenant=acme", "banned?_tenant=acme", json!({"who": in_tenant, "as": "clientid"})),
     ];
     let has_all = |node: &_| {
-        let listed = |path| platform(node, &format!("GET /api/v4/{path}"), "").to_string();
-        records.iter().all(|(_, list, _)| listed(list).contains(if list.contains("acme") { &in_tenant } else { &name }))
+        records
+            .iter()
+            .all(|(_, list, _)| platform(node, &format!("GET /api/v4/{list}"), "").to_string().contains(&name))
     };
     nodes[0].client("device").publish_with(&name, "kept", 1, true, vec![]);
     let mut device = nodes[1].client("device");
     for (path, _, body) in &records {
         let answer = platform(&nodes[0], &format!("POST /api/v4/{path}"), &body.to_string());
         assert_eq!(answer["code"], 0, "{path}: {}", answer["message"]);
+        let in_tenant = body.to_string().replace(&name, &name["$tenants/acme/".len()..]);
+        let answer = platform(&nodes[0], &format!("POST /api/v4/{path}?_tenant=acme"), &in_tenant);
+        // The rules and bans of a tenant have lower limits.
+        assert_eq!(answer["code"] == 0, path.starts_with("auth_"), "{path}: {}", answer["message"]);
     }
     until("the other node has them", || has_all(&nodes[1]));
     assert!(device.publish_with("state", "on", 1, true, vec![]) < 0x80);

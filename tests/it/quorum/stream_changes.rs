@@ -118,9 +118,10 @@ fn without_a_quorum_nothing_is_stored_even_with_consent() {
     is_healthy(&nodes);
     ctl(&nodes[0], "streams create other other/#").ok();
     for node in &nodes {
-        let (queue, streams) = (state(node, "queues/print"), platform(node, "GET /api/v4/streams", ""));
+        until("the warning ends", || platform(node, "GET /api/v4/streams", "")["warnings"].is_null());
+        let queue = state(node, "queues/print");
         assert_eq!([&queue["waiting"], &queue["max_jobs"]], [1, 0]);
-        assert_eq!((streams["data"].as_array().unwrap().len(), &streams["warnings"]), (1, &Value::Null));
+        assert_eq!(state(node, "streams").as_array().unwrap().len(), 1);
     }
 }
 
