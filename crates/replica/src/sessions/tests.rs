@@ -385,8 +385,8 @@ fn long_queues_make_small_images() {
 
 #[test]
 fn version_6_skips_a_change_whose_condition_fails() {
-    use streams::declaration::{Declaration, QueueTerms, StreamTerms, Terms};
-    use streams::log::{Change, Condition, Expected};
+    use ::streams::declaration::{Declaration, QueueTerms, StreamTerms, Terms};
+    use ::streams::log::{Change, Condition, Expected};
 
     let stream = |max_bytes| Terms::Stream(StreamTerms { max_age_secs: 0, max_bytes, refuses: false });
     let queue =
