@@ -402,3 +402,18 @@ fn a_lower_limit_of_the_web_hook_needs_consent_only_over_waiting_records() {
     set("1s", &["--yes"]).ok();
     becomes(json!(0), || get(&node, "buffers/web_hook")[0]["queued"].take());
 }
+
+#[test]
+fn an_action_of_emqx_5_does_not_get_the_records_of_the_one_that_it_replaces() {
+    let ((node, receiver), other) = (started(), Receiver::start());
+    let v5 = Api::admin(&node);
+    for (name, url) in [("old", &receiver.url), ("new", &other.url)] {
+        v5.post("bridges", json!({"type": "webhook", "name": name, "url": url, "body": "${payload}"})).expect(201);
+    }
+    v5.post("rules", json!({"id": "r", "sql": "SELECT payload FROM r", "actions": ["webhook:old"]})).expect(201);
+    let sent = publish(&node, "r");
+    v5.put("rules/r", json!({"actions": ["webhook:new"]})).expect(200);
+    node.client("device").publish("r", "later", 1);
+    has_all(&receiver, sent);
+    has_all(&other, vec!["later".into()]);
+}
