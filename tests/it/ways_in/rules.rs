@@ -174,7 +174,7 @@ fn a_bad_rule_or_resource_is_refused_alike() {
         ("rules", rule("r", json!({"$resource": "absent"})), "Resource absent Not Found"),
         ("resources", with(resource("s", &receiver.url), "type", "nothing_like_it".into()), "nothing_like_it"),
         ("resources", with(resource("s", ""), "config", json!({})), "url is missing"),
-        ("resources", resource("s", "htp:/127.0.0.1"), "url"),
+        ("resources", resource("s", "htp:/127.0.0.1"), "must begin with http"),
         ("resources", resource(&long, &receiver.url), "id must have 1 to 256 bytes"),
     ];
     for (section, entry, cause) in table {
