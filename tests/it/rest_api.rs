@@ -91,7 +91,7 @@ fn invalid_requests_are_refused_with_a_code_and_a_message() {
         (r#"PUT log/level {"level":"loud"}"#, 200, 108),
         ("PUT log/handlers/file {}", 200, 107),
         (r#"POST cluster/join {"node":""}"#, 200, 108),
-        (&format!("POST cluster/join {}", "x".repeat(64 * 1024 + 1)), 413, 108),
+        (&format!("POST cluster/join {}", "x".repeat(8_000_001)), 413, 108),
     ] {
         let answer = send(&node, request);
         let json = answer.json();

@@ -59,7 +59,7 @@ impl Cluster {
     }
 
     fn dump(&self) -> Value {
-        self.api.get("/api/v4/manifest").expect(200)["data"].take()
+        serde_json::from_str(self.node.flockmq(&["dump", "--json"]).ok()).unwrap()
     }
 
     /// Adds an entry that has the form of `apply`. Returns `None` if the way cannot express it.
@@ -93,7 +93,13 @@ impl Cluster {
             (Way::Apply, _) => said(apply(node, "entries", &manifest, &[])),
             (Way::FileOfUsers, "users") => {
                 fs::write(node.root.join("users.json"), json!([entry]).to_string()).unwrap();
-                said(node.flockmq(&["users", "import", "users.json"]))
+                said(node.flockmq(&[
+                    "users",
+                    "import",
+                    "users.json",
+                    "--type",
+                    if entry["password"].is_null() { "hash" } else { "plain" },
+                ]))
             }
             (Way::Import, _) => {
                 let reply = api.post("/api/v4/data/import", to_export(section, entry)?);
@@ -209,7 +215,7 @@ fn bad_entries() -> Vec<(&'static str, Value, &'static [&'static str])> {
         ("acl", json!({"qos": [3]}), &["0, 1"]),
         ("acl", json!({"action": "sub", "retain": true}), &["retain flag"]),
         ("acl", json!({"tenant": "acme", "topic": "a".repeat(513)}), &["512 bytes"]),
-        ("bans", json!({"as": "host"}), &["none of clientid"]),
+        ("bans", json!({"as": "host"}), &["clientid, username, peerhost"]),
         ("bans", json!({"who": ""}), &["1 to 65535"]),
         ("bans", json!({"as": "peerhost", "who": "10.0.0"}), &["no address"]),
         ("bans", json!({"as": "peerhost_net", "who": "10.0.0.0/33"}), &["no network"]),

@@ -36,9 +36,6 @@ use crate::rest::request::{self, AccountName, AccountTenant, HttpPortMarker, Req
 use crate::rest::silent;
 use crate::v5::serve::{serve_port, serve_socket};
 
-/// Maximum size of a request body on the Unix socket, in bytes.
-const SOCKET_BODY_BYTES_MAX: usize = 64 * 1024;
-
 /// Maximum size of a request body, in bytes, as in 4.4. Bodies are only read after authentication.
 const BODY_BYTES_MAX: usize = 8_000_000;
 
@@ -78,7 +75,7 @@ pub fn for_socket(admin: &Arc<Admin>) -> Router {
         .layer(from_fn_with_state(admin.clone(), serve_socket))
         .layer(from_fn_with_state(admin.clone(), audit_socket_request))
         .layer(from_fn(preferences::confirm))
-        .layer(DefaultBodyLimit::max(SOCKET_BODY_BYTES_MAX))
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
 }
 
 /// Middleware that writes change requests on the Unix socket to the audit log.
@@ -102,16 +99,11 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
         let respond = move |State(admin), http| respond(endpoint, admin, http);
         let method = MethodFilter::try_from(endpoint.method.clone()).expect("the tables hold standard methods");
         let mut route = on(method, respond);
-        let large =
-            ["/api/v4/data/", "/api/v4/rules", "/api/v4/resources", "/api/v4/acl_lists", "/api/v4/payload_schemas"];
         if endpoint.path == "/api/v4/auth_import" && endpoint.method == Method::POST {
             route = route.layer(DefaultBodyLimit::max(USER_IMPORT_BYTES_MAX));
         } else if endpoint.path == APPLY_PATH {
             // The settings and the other fields come on top.
             route = route.layer(DefaultBodyLimit::max(management::manifest::document::BYTES_MAX + BODY_BYTES_MAX));
-        } else if large.iter().any(|start| endpoint.path.starts_with(start)) {
-            // Exports, rules and uploaded files may be as large on the Unix socket as on the HTTP ports.
-            route = route.layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
         }
         router = router.route(endpoint.path, route);
     }
