@@ -12,6 +12,7 @@ use hyper::client::conn::http1::SendRequest;
 use hyper::{Method, Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use management::namespace::TENANT_PARAMETER;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
@@ -357,12 +358,6 @@ fn connect(node: &ControlledNode) -> Result<(Runtime, SendRequest<Full<Bytes>>),
 
 /// Percent-encodes a text as one segment of a URL path.
 pub(crate) fn percent_encode(word: &str) -> String {
-    let mut part = String::with_capacity(word.len());
-    for byte in word.bytes() {
-        match byte {
-            b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'_' => part.push(char::from(byte)),
-            _ => part.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    part
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
+    utf8_percent_encode(word, ENCODED).to_string()
 }

@@ -115,7 +115,7 @@ impl Parameter {
         let option = match self.placeholder {
             Some(SWITCH) => self.to_argument().num_args(0..=1).require_equals(true).default_missing_value("true"),
             Some(_) => self.to_argument().allow_hyphen_values(true),
-            None => Arg::new(self.name).help(self.help).action(ArgAction::SetTrue),
+            None => Arg::new(self.name).help(self.help).action(ArgAction::SetTrue).overrides_with(self.name),
         };
         option.long(self.name).short(self.short).conflicts_with_all(self.excluded)
     }

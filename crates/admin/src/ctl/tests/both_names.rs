@@ -43,7 +43,8 @@ fn our_own_commands_print_the_same_tables() {
 #[test]
 fn a_change_sends_consent_only_if_it_is_given() {
     let harness = Harness::new(|_| DONE.into());
-    for line in ["queues delete q", "queues delete q --yes", "queues delete -y q --tenant a", "rules delete r -y"] {
+    for line in ["queues delete q", "queues delete q --yes", "queues delete -y q --tenant a", "rules delete r -y --yes"]
+    {
         assert_eq!((harness.run(line).0, harness.flockmq(line).0), (0, 0), "{line}");
     }
     assert_eq!(harness.run("queues list --yes").0, 1);
