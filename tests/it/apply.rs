@@ -367,3 +367,20 @@ fn a_removed_resource_leaves_no_buffer_of_an_earlier_version() {
     apply(&node, "cluster", text.split("resources:").next().unwrap(), &["--prune", "--yes"]).has("- resources").ok();
     node.logs("A buffer is deleted with its records");
 }
+
+#[test]
+fn a_dump_has_each_end_of_a_ban_in_a_form_that_apply_reads() {
+    let mut node = Node::new();
+    node.start();
+    for (who, until) in [("soon", 4_000_000_000_u64), ("late", 203_001_311_200), ("last", 253_402_300_799)] {
+        let ban = json!({"who": who, "as": "clientid", "until": until});
+        assert_eq!(crate::tenants::platform(&node, "POST /api/v4/banned", &ban.to_string())["code"], 0);
+    }
+    for words in [&["dump"][..], &["dump", "--json"]] {
+        let dump = node.flockmq(words);
+        let said = apply(&node, "set", dump.ok(), &["--dry-run", "--exit-code"]);
+        assert_eq!(said.code, 0, "{said:?}");
+    }
+    let file = "bans: [{as: clientid, who: a, until: 20300131}]";
+    apply(&node, "set", file, &[]).has("Write a date as").fails();
+}

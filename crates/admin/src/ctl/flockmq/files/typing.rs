@@ -29,7 +29,7 @@ const SECRET_BYTES_MAX: usize = 512 << 10;
 const SECRETS_BYTES_MAX: usize = 32 << 20;
 /// Takes the place of a password that is not read.
 const STAND_IN: &str = "Stand-in-0123456789";
-const TIMES: [&str; 2] = ["until", "expired"];
+pub(super) const TIMES: [&str; 2] = ["until", "expired"];
 
 static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
     let mut schema = json!(schemars::schema_for!(Manifest));

@@ -5,10 +5,14 @@ use std::io::{self, BufWriter, Write};
 
 use management::manifest::document;
 use management::manifest::owners::Section;
+use platform::format::read_seconds;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
-use super::typing::{PLAIN, split_source};
+use super::typing::{PLAIN, TIMES, split_source};
+
+/// The end of 9999. RFC 3339 has no later year.
+const SECONDS_MAX: u64 = 253_402_300_799;
 
 /// Writes the sections of a manifest entry by entry, as YAML or as JSON.
 pub fn write_dump(sections: BTreeMap<Section, &RawValue>, as_json: bool, out: &mut dyn Write) -> io::Result<()> {
@@ -23,6 +27,13 @@ pub fn write_dump(sections: BTreeMap<Section, &RawValue>, as_json: bool, out: &m
             _ => None,
         };
         match whole {
+            None if as_json && matches!(section, Section::Bans | Section::ApiKeys) => {
+                write!(out, "{}{name}:[", if at == 0 { '{' } else { ',' })?;
+                for (at, entry) in document::values(json).map(with_readable_times).enumerate() {
+                    write!(out, "{}{entry}", if at == 0 { "" } else { "," })?;
+                }
+                write!(out, "]")?;
+            }
             whole if as_json => {
                 let whole = whole.map(|it| it.to_string());
                 write!(out, "{}{name}:{}", if at == 0 { '{' } else { ',' }, whole.as_deref().unwrap_or(json.get()))?;
@@ -34,7 +45,8 @@ pub fn write_dump(sections: BTreeMap<Section, &RawValue>, as_json: bool, out: &m
             }
             None => {
                 writeln!(out, "{}:", in_one_line(&name))?;
-                document::values(json).try_for_each(|entry| out.write_all(item(&entry, "  ").as_bytes()))?;
+                let mut entries = document::values(json).map(with_readable_times);
+                entries.try_for_each(|entry| out.write_all(item(&entry, "  ").as_bytes()))?;
             }
         }
     }
@@ -50,6 +62,16 @@ pub fn write_dump(sections: BTreeMap<Section, &RawValue>, as_json: bool, out: &m
         }
     )?;
     out.flush()
+}
+
+/// Writes a time as a date if its number would be refused, or read in another unit.
+fn with_readable_times(mut entry: Value) -> Value {
+    for name in TIMES {
+        if let Some(seconds) = entry[name].as_u64().filter(|it| read_seconds(&it.to_string()) != Ok(*it)) {
+            entry[name] = platform::log::rfc3339(seconds.min(SECONDS_MAX) * 1_000).into();
+        }
+    }
+    entry
 }
 
 /// Marks the parameters and headers whose names would read as those of a variable or file.
