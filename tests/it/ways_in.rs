@@ -303,3 +303,36 @@ fn a_file_of_users_changes_only_the_fields_that_it_has() {
         assert_eq!(api.get(&format!("{USERS_V5}/root")).expect(200)["is_superuser"], is_superuser, "{file}");
     }
 }
+
+#[test]
+fn a_command_takes_a_placeholder_as_its_secret_only_on_request() {
+    let Cluster { node, .. } = Cluster::start();
+    node.ctl(&["mgmt", "insert", "ci", "CI"]).ok();
+    for line in [
+        "users add ann ${PW}",
+        "admins add ops $ADMIN_PW_1",
+        "mgmt secret ci {{secret}}",
+        "conf set auth.jwt.secret=${JWT}",
+    ] {
+        let words = Vec::from_iter(line.split(' '));
+        node.flockmq(&words).has("is a placeholder").fails();
+        node.flockmq(&[&words[..], &["--literal"]].concat()).ok();
+    }
+    node.connect("ann").login("ann", "${PW}").open().ping();
+    assert!(node.ctl(&["users", "add", "bob", "${PW}"]).has("is a placeholder").code == 0);
+    assert_eq!(node.flockmq(&["users", "add", "eve", "pa$$word"]).err, "");
+}
+
+#[test]
+fn the_end_of_a_ban_is_a_duration_or_a_time() {
+    let Cluster { node, .. } = Cluster::start();
+    let ban = |end| node.flockmq(&["banned", "add", "clientid", "pump", end]);
+    for end in ["2090-01-01T00:00:00Z", "3786912000"] {
+        ban(end).ok();
+        assert_eq!(node.json(&["banned", "list"])[0]["until"], 3_786_912_000_u64);
+    }
+    ban("31536000").ok();
+    let shown = node.json(&["banned", "list"])[0].take();
+    assert!((31_535_990..31_536_010).contains(&(shown["until"].as_u64().unwrap() - shown["at"].as_u64().unwrap())));
+    ["20300101", "2020-01-01", "6M"].into_iter().for_each(|end| drop(ban(end).fails().to_owned()));
+}

@@ -72,6 +72,8 @@ fn set(call: &mut CommandCall<'_>) -> Outcome {
             "a value is empty; `conf unset` and `conf remove` take a value away",
         ));
     }
+    set.iter()
+        .try_for_each(|(key, value)| super::secrets::check_value(call, key, value.as_str().unwrap_or_default()))?;
     let body = json!({"set": set, "dry_run": call.flag("dry-run")});
     let report = call.api.send(Method::PUT, &call.request()?.0, Some(body))?;
     print_report(call, &report)

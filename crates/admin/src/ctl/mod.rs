@@ -40,6 +40,7 @@ mod remote;
 mod retained;
 mod rules;
 mod schemas;
+mod secrets;
 mod security;
 mod sessions;
 pub(crate) mod subscriptions;
@@ -245,6 +246,7 @@ fn run_command(mut call: CommandCall<'_>) -> Outcome {
     let is_own = call.command.options.iter().any(|option| option.name == "tenant");
     call.api.tenant = call.given["tenant"].as_str().filter(|_| !is_own).map(str::to_owned);
     call.api.has_consent = call.flag("yes");
+    secrets::check_arguments(&mut call)?;
     let outcome = (call.command.run)(&mut call).map_err(|failure| call.with_text_of_row(failure));
     call.api.warnings.dedup();
     for warning in &call.api.warnings {

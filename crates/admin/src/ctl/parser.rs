@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::command::{Command, Verb, Word};
 use super::failure::{Failure, invalid_options};
 use super::parameter::{Parameter, flag, option};
+use super::secrets::{LITERAL, has_secret};
 use super::term::{Program, escape_control_characters};
 
 /// The options of all commands. `emqx_ctl` has only the first.
@@ -34,7 +35,7 @@ const POSITIONS: [&str; 8] = ["0", "1", "2", "3", "4", "5", "6", "7"];
 /// The commands of a program.
 pub(super) struct Parser {
     pub program: Program,
-    /// Those of version 5 come first, and so win over rows with the same words.
+    /// The rows of version 5 come first, and so win over rows with the same words.
     pub rows: Vec<&'static Command>,
     /// Number of rows at the start that know no tenants.
     pub further: usize,
@@ -56,12 +57,16 @@ impl Parser {
         if self.program == Program::Flockmq { &GENERAL } else { &GENERAL[..1] }
     }
 
-    /// Returns `--tenant` and `--yes`, as far as a row takes them.
+    /// Returns `--tenant`, `--yes` and `--literal`, as far as a row takes them.
     pub fn shared_options(&self, row: &Command) -> impl Iterator<Item = Parameter> + use<> {
         let takes_tenant = WITH_TENANT.split(' ').any(|group| group == row.group())
             && !self.rows[..self.further].iter().any(|further| std::ptr::eq(*further, row))
             && row.options.iter().all(|own| own.name != TENANT.name);
-        takes_tenant.then_some(TENANT).into_iter().chain((row.method != Verb::Get).then_some(YES))
+        takes_tenant
+            .then_some(TENANT)
+            .into_iter()
+            .chain((row.method != Verb::Get).then_some(YES))
+            .chain(has_secret(row).then_some(LITERAL))
     }
 
     /// Returns the words of a line from its group on, without `--json`.
@@ -130,7 +135,7 @@ impl Parser {
         let is_option = |word: &str| match word.split('=').next().and_then(|word| word.strip_prefix("--")) {
             Some(long) => {
                 let own = self.rows.iter().flat_map(|row| row.free_options().chain(row.required_flags()));
-                long == "help" || own.chain(GENERAL).chain([YES, TENANT]).any(|option| option.name == long)
+                long == "help" || own.chain(GENERAL).chain([YES, TENANT, LITERAL]).any(|option| option.name == long)
             }
             None => word == "-y" || (word == "-h" && self.program == Program::Flockmq),
         };
