@@ -158,6 +158,17 @@ def command(line: str) -> tuple[bool, Any]:
     return done.returncode == 0, answer
 
 
+def with_consent(send: Callable[[str], tuple[bool, Any]], line: str) -> tuple[bool, Any]:
+    """Repeats a change that would delete waiting data with the consent that it needs since 0.7."""
+    is_done, answer = send(line)
+    if is_done or "This needs --yes" not in str(answer):
+        return is_done, answer
+    if send is command:
+        return send(f"{line} --yes")
+    method, path, *body = line.split(" ", 2)
+    return send(" ".join([method, path + ("&" if "?" in path else "?") + "yes=true", *body]))
+
+
 def steps(suite: str) -> Iterator[tuple[str, bool, Callable[[], tuple[bool, Any]]]]:
     """Yields the name of each request, whether it only reads, and the function that sends it. Runs the steps of the clients."""
     ways: list[tuple[str, str, Callable[[str], tuple[bool, Any]]]] = [
@@ -180,7 +191,7 @@ def steps(suite: str) -> Iterator[tuple[str, bool, Callable[[], tuple[bool, Any]
                 words = re.sub("SELF|OTHER", lambda found: NODES[found[0]], line)
                 words = re.sub(r"<(\w+)>", lambda found: latest[found[1]], words)
                 reads = re.match(r"GET |\S+( \S+)? (list|show|status|history|inflight|usage)\b|\S+ dead-letters \S+$", line) is not None
-                yield name, reads, lambda: send(words)
+                yield name, reads, lambda: with_consent(send, words)
 
 
 def insist(step: Callable[[], None]) -> None:
