@@ -5,6 +5,7 @@
 pub mod access;
 pub mod audit;
 pub mod auth_sources;
+mod client_scan;
 pub mod cluster_files;
 pub mod concealing;
 mod consent;
@@ -34,6 +35,7 @@ pub mod transfer;
 pub mod usage;
 pub mod watches;
 
+pub use client_scan::ClientScan;
 pub use consent::{Consent, Losses};
 pub use namespace::Namespace;
 pub use policy::Policy;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use management::{Admin, Losses, losses};
+use management::{Admin, ClientScan, Losses, losses};
 use node::Node;
 use platform::log::NOTICE;
 use schemars::JsonSchema;
@@ -98,17 +98,8 @@ fn check_selection(request: &Request) -> Result<()> {
 }
 
 async fn delete_local_offline_sessions(node: &Node, filter: ClientFilter, dry_run: bool) -> Ended {
-    let (filter, mut all) = (Arc::new(filter), Ended::default());
-    let work = async {
-        losses::catch_up(node).await?;
-        let ending = filter.clone();
-        all.messages = losses::count_in_shared_groups(node, move |it| !it.connected && ending.matches(it)).await?;
-        for shard in 0..node.shard_count() {
-            delete_offline_in_shard(node, shard, &filter, dry_run, &mut all).await?;
-        }
-        Some(())
-    };
-    if work.await.is_none() {
+    let mut all = Ended::default();
+    if delete_in_batches(node, Arc::new(filter), dry_run, &mut all).await.is_none() {
         all.unfinished.push(node.name().to_owned());
     }
     if !dry_run {
@@ -118,31 +109,19 @@ async fn delete_local_offline_sessions(node: &Node, filter: ClientFilter, dry_ru
     all
 }
 
-/// Deletes a shard's matching offline sessions in batches. Returns `None` if the node stops, or a batch times out in the
-/// Raft log.
-async fn delete_offline_in_shard(
-    node: &Node,
-    shard: usize,
-    filter: &Arc<ClientFilter>,
-    dry_run: bool,
-    all: &mut Ended,
-) -> Option<()> {
-    let mut next = Some(0);
-    while let Some(from) = next {
-        let (namespace, filter) = (&filter.namespace, filter.clone());
-        let step = node.query_shard(shard, move |view| {
-            let mut found = BTreeMap::<Arc<str>, _>::new();
-            let next = view.visit_clients(from, |client| {
-                if !client.connected && filter.matches(client) {
-                    found.insert(client.identity.client_id.into(), (client.waiting as u64, client.mqueue_bytes));
-                }
-            });
-            (found, next)
-        });
-        let found;
-        (found, next) = step.await.ok()?;
+/// Returns `None` if the node stops or lacks a quorum, or a batch times out in the Raft log.
+async fn delete_in_batches(node: &Node, filter: Arc<ClientFilter>, dry_run: bool, all: &mut Ended) -> Option<()> {
+    losses::catch_up(node).await?;
+    let (namespace, of_members) = (filter.namespace.clone(), filter.clone());
+    all.messages = losses::count_in_shared_groups(node, move |it| !it.connected && of_members.matches(it)).await?;
+    let mut scan = ClientScan::new(node, move |it| {
+        let size = (it.waiting as u64, it.mqueue_bytes);
+        (!it.connected && filter.matches(it)).then(|| (Arc::<str>::from(it.identity.client_id), size))
+    });
+    while let Some((shard, found)) = scan.next_batch().await.ok()? {
+        let found = BTreeMap::from_iter(found);
         let mut ids: Vec<_> = found.keys().cloned().collect();
-        if !dry_run && !ids.is_empty() {
+        if !dry_run {
             ids = node.end_absent_sessions(shard, ids).await?;
             timeout(STEP_LIMIT, wait_until_removed(node, shard, ids.clone())).await.ok()??;
         }

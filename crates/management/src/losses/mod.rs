@@ -14,7 +14,7 @@ use node::Node;
 use platform::Clock;
 use serde::{Deserialize, Serialize};
 
-use crate::{Admin, Losses, Refusal, Result, query, query_table};
+use crate::{Admin, ClientScan, Losses, Refusal, Result, query, query_table};
 
 /// Time limit for a count on another node, which may first wait for an election.
 const COUNT_LIMIT: Duration = Duration::from_secs(10);
@@ -44,16 +44,18 @@ pub struct Tally {
 }
 
 impl Tally {
-    fn add(&mut self, other: Tally) {
-        self.sessions += other.sessions;
-        self.persistent += other.persistent;
-        self.replicated += other.replicated;
-        self.messages += other.messages;
+    fn of(client: &ClientListFields<'_>) -> Tally {
+        let (persistent, replicated) = (client.is_persistent.into(), client.is_replicated.into());
+        Tally { sessions: 1, persistent, replicated, messages: client.waiting as u64 }
     }
 
-    fn add_session(&mut self, client: &ClientListFields<'_>) {
-        let (persistent, replicated) = (client.is_persistent.into(), client.is_replicated.into());
-        self.add(Tally { sessions: 1, persistent, replicated, messages: client.waiting as u64 });
+    fn plus(self, other: Tally) -> Tally {
+        Tally {
+            sessions: self.sessions + other.sessions,
+            persistent: self.persistent + other.persistent,
+            replicated: self.replicated + other.replicated,
+            messages: self.messages + other.messages,
+        }
     }
 }
 
@@ -133,7 +135,7 @@ async fn count_everywhere(
     let (nodes, mut all, mut silent) = (admin.node.cluster_status().await.running_nodes, Tally::default(), Vec::new());
     for (node, outcome) in query::query_nodes_outcomes(admin, nodes, limit, query).await {
         match outcome {
-            Some(Ok(Some(tally))) => all.add(tally),
+            Some(Ok(Some(tally))) => all = all.plus(tally),
             _ => silent.push(node),
         }
     }
@@ -147,22 +149,12 @@ impl<F: Fn(&ClientListFields<'_>) -> bool + Send + Sync + 'static> Selection for
 /// Counts the selected sessions that this node lists. Returns `None` if the node stops.
 pub async fn count_here(node: &Node, selects: impl Selection) -> Option<Tally> {
     let (selects, mut all) = (Arc::new(selects), Tally::default());
-    for shard in 0..node.shard_count() {
-        let mut next = Some(0);
-        while let Some(from) = next {
-            let selects = selects.clone();
-            let step = node.query_shard(shard, move |view| {
-                let next = view.visit_clients(from, |client| {
-                    if selects(client) {
-                        all.add_session(client);
-                    }
-                });
-                (all, next)
-            });
-            (all, next) = step.await.ok()?;
-        }
+    let of_members = selects.clone();
+    all.messages = count_in_shared_groups(node, move |it| of_members(it)).await?;
+    let mut scan = ClientScan::new(node, move |it| selects(it).then(|| Tally::of(it)));
+    while let Some((_, found)) = scan.next_batch().await.ok()? {
+        all = found.into_iter().fold(all, Tally::plus);
     }
-    all.messages += count_in_shared_groups(node, move |it| selects(it)).await?;
     Some(all)
 }
 
@@ -172,8 +164,8 @@ async fn count_ids(node: &Node, ids: BTreeSet<String>, selects: impl Selection) 
     for shard in 0..node.shard_count() {
         let shared = shared.clone();
         let step = node.query_shard(shard, move |view| {
-            shared.0.iter().filter_map(|id| view.list_fields(id)).filter(&shared.1).for_each(|it| all.add_session(&it));
-            all
+            let found = shared.0.iter().filter_map(|id| view.list_fields(id)).filter(&shared.1);
+            found.map(|it| Tally::of(&it)).fold(all, Tally::plus)
         });
         all = step.await.ok()?;
     }

@@ -10,6 +10,7 @@ use node::Node;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::TENANTS;
+use crate::ClientScan;
 
 /// Pause after each look at all tenants, so that many changes share one.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -74,21 +75,12 @@ pub async fn disconnect_matching(
     node: &Node,
     matches: impl Fn(&Lists, &ClientListFields<'_>) -> bool + Send + Sync + 'static,
 ) -> Option<()> {
-    let matches = Arc::new(matches);
-    for shard in 0..node.shard_count() {
-        let mut next = Some(0);
-        while let Some(from) = next {
-            let (access, matches) = (node.access_control().clone(), matches.clone());
-            let step = node.query_shard(shard, move |view| {
-                let lists = access.lists();
-                view.scan_clients(from, |client| client.connected && matches(&lists, client))
-            });
-            let found;
-            (found, next) = step.await.ok()?;
-            if !found.is_empty() {
-                node.disconnect_clients(shard, found.into_iter().map(|(id, _)| id).collect()).await?;
-            }
-        }
+    let access = node.access_control().clone();
+    let mut scan = ClientScan::new(node, move |it| {
+        (it.connected && matches(&access.lists(), it)).then(|| Arc::from(it.identity.client_id))
+    });
+    while let Some((shard, ids)) = scan.next_batch().await.ok()? {
+        node.disconnect_clients(shard, ids).await?;
     }
     Some(())
 }

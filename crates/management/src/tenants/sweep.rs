@@ -14,6 +14,7 @@ use streaming::records::declarations;
 use streaming::{NodeLog, Overview};
 use tokio::task::{JoinSet, yield_now};
 
+use crate::ClientScan;
 use crate::access::accounts::former_key_mark;
 use crate::access::records;
 use crate::losses::count_in_shared_groups;
@@ -118,33 +119,23 @@ impl Sweep<'_> {
             let shared = count_in_shared_groups(self.node, move |it| tenant::of(it.identity.client_id) == Some(&owner));
             self.found.entry(name).or_default().queued_messages += shared.await?;
         }
-        for shard in 0..self.node.shard_count() {
-            let mut next = Some(0);
-            while let Some(from) = next {
-                let tenants = self.tenants.clone();
-                let step = self.node.query_shard(shard, move |view| {
-                    let mut found = Vec::<(Arc<str>, bool, usize)>::new();
-                    let next = view.visit_clients(from, |client| {
-                        if is_selected(&tenants, client.identity.client_id, client.created_at) {
-                            found.push((client.identity.client_id.into(), client.connected, client.waiting));
-                        }
-                    });
-                    (found, next)
-                });
-                let found;
-                (found, next) = step.await.ok()?;
-                for (id, is_connected, queued) in &found {
-                    let counts = self.counts(id);
-                    counts.sessions += 1;
-                    counts.connections += u64::from(*is_connected);
-                    counts.queued_messages += *queued as u64;
-                    if self.mode == SweepMode::Remove && *is_connected {
-                        self.node.kick_client(id).await;
-                    }
+        let tenants = self.tenants.clone();
+        let mut scan = ClientScan::new(self.node, move |it| {
+            let id = it.identity.client_id;
+            is_selected(&tenants, id, it.created_at).then(|| (Arc::<str>::from(id), it.connected, it.waiting))
+        });
+        while let Some((shard, found)) = scan.next_batch().await.ok()? {
+            for (id, is_connected, queued) in &found {
+                let counts = self.counts(id);
+                counts.sessions += 1;
+                counts.connections += u64::from(*is_connected);
+                counts.queued_messages += *queued as u64;
+                if self.mode == SweepMode::Remove && *is_connected {
+                    self.node.kick_client(id).await;
                 }
-                if self.mode == SweepMode::Remove && !found.is_empty() {
-                    self.node.end_absent_sessions(shard, found.into_iter().map(|(id, ..)| id).collect()).await?;
-                }
+            }
+            if self.mode == SweepMode::Remove {
+                self.node.end_absent_sessions(shard, found.into_iter().map(|(id, ..)| id).collect()).await?;
             }
         }
         Some(())
