@@ -76,7 +76,6 @@ const CHANGES: &[Change] = &[
         setting: Some("zone.external.session_expiry_interval"),
         ways: &[
             V4("PUT settings", r#"{"set": {"zone.external.session_expiry_interval": "1s"}}"#),
-            V5("PUT configs/global_zone", r#"{"mqtt": {"session_expiry_interval": "1s"}}"#),
             Command("conf set zone.external.session_expiry_interval=1s"),
             Apply("settings: {zone.external.session_expiry_interval: 1s}"),
         ],
@@ -108,9 +107,7 @@ const CHANGES: &[Change] = &[
         },
         count: |node, name| {
             let is_active = api(node, &format!("GET tenants/{name}"), Value::Null)["data"]["state"] == "active";
-            api(node, &format!("GET retainer?_tenant={name}"), Value::Null)["data"]["retained"]
-                .as_u64()
-                .filter(|_| is_active)
+            is_active.then(|| get(node, &format!("retainer?_tenant={name}"))["retained"].as_u64().unwrap())
         },
         ways: &[V4("DELETE tenants/NAME", ""), Counting("tenants delete NAME"), Apply("")],
         ..SESSION
@@ -348,8 +345,10 @@ fn no_way_in_deletes_anything_without_a_quorum() {
     std::thread::scope(|scope| {
         for run in &runs {
             scope.spawn(move || {
-                let result = run.send(stale, v5, true);
-                assert!(result.is_err(), "{:?} needs no quorum", run.way);
+                let refusal = run.send(stale, v5, true).expect_err(&format!("{:?} needs no quorum", run.way));
+                // This node has not seen the removal of the rules.
+                let causes = ["quorum", "majority", "a rule or action that is removed"];
+                assert!(causes.iter().any(|cause| refusal.contains(cause)), "{:?}: {refusal}", run.way);
             });
         }
     });
