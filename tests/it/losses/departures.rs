@@ -8,7 +8,8 @@ fn queue_records(node: &Node, delivery: &str) -> std::sync::Arc<Receiver> {
     let receiver = Receiver::start();
     receiver.answer_with(503);
     data(node, "POST resources", json!({"id": "web", "type": "web_hook", "config": {"url": receiver.url}}));
-    let actions = json!([{"name": "data_to_webserver", "params": {"$resource": "web", "delivery": delivery}}]);
+    let actions =
+        json!([{"id": "post", "name": "data_to_webserver", "params": {"$resource": "web", "delivery": delivery}}]);
     data(node, "POST rules", json!({"id": "r", "rawsql": r#"SELECT * FROM "records/#""#, "actions": actions}));
     publish(node, "records");
     until("the records wait", || column(&get(node, "buffers"), "queued").as_array().unwrap().contains(&json!(COUNT)));
@@ -64,12 +65,14 @@ fn a_join_names_only_what_does_not_come_along() {
     publish(node, "t");
     node.client("publisher").retain("state", "x");
     let plan = data(node, "POST cluster/join", json!({"node": target.name, "dry_run": true}));
-    assert_eq!([&plan["messages"], &plan["records"]], [0, 0]);
+    assert_eq!([&plan["messages"], &plan["records"], &plan["retained"]], [0, 0, 1]);
+    let unsent = "7 records of the buffer r/post stay unsent until the cluster has a rule with these ids";
+    assert_eq!(plan["unsent"], json!([unsent]));
     assert_eq!(get(node, "cluster/losses")["sessions"], 0);
 
-    let lost = "]\n1 retained message is deleted.\n7 replicated records stay unsent until the cluster has a rule with their ids.";
+    let lost = format!("]\n1 retained message is deleted.\n{unsent}.");
     let said = node.ctl(&["cluster", "join", &target.name]);
-    assert!(said.ok().ends_with(lost), "{said:?}");
+    assert!(said.ok().ends_with(&lost), "{said:?}");
     until("the session has come along", || count_in_session(target, "away") == Some(COUNT));
 }
 

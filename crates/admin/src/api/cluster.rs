@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use cluster::{Cause, ClusterId, Command, NodeName, Outcome};
 use discovery::DiscoveryAnswer;
-use integration::delivery::Storage;
 use management::losses::departure::{self, Holdings};
 use management::{Admin, Losses, losses};
 use node::Node;
@@ -119,6 +118,9 @@ pub struct JoinPlan {
     /// Waiting records that only this node has. It would drop them unless their receivers take them in 5 s.
     #[serde(default)]
     pub records: u64,
+    /// A sentence for each replicated buffer whose records would come along without their rule.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unsent: Vec<String>,
     /// The directory for a backup of the deleted data.
     pub backup: String,
 }
@@ -191,10 +193,7 @@ async fn join(admin: &Admin, request: Request) -> Result<Answer> {
     // A former cluster keeps its retained messages and replicated records.
     if !is_member(node).await {
         losses = losses.and_retained(losses::count_retained(node, |_| true).await);
-        let delivery = &admin.integration.delivery;
-        let unsent = delivery.count_records(|_, it, _| it.subject.is_some() && it.storage == Storage::Replicated);
-        let stay = format!("{unsent} replicated records stay unsent until the cluster has a rule with their ids");
-        losses.0.extend((unsent > 0).then_some(stay));
+        losses.0.extend(departure::stranded_by_join(admin));
     }
     let change = change_membership(node, target, Command::Join).await?.with_losses(losses);
     management::rule_engine::rollout::admit_clients_after_join(admin).await;
@@ -225,9 +224,10 @@ async fn plan_join(admin: &Admin, target: NodeName) -> Result<JoinAnswer> {
         clients: held.clients,
         sessions: losses::count_here(node, |it| !it.is_replicated).await.ok_or_else(Refusal::stopping)?.sessions,
         messages: held.messages,
-        retained: node.retained().len() as u64,
+        retained: losses::count_retained(node, |_| true).await,
         delayed: held.delayed,
         records: held.records,
+        unsent: if is_member(node).await { Vec::new() } else { departure::stranded_by_join(admin) },
         backup: backup.display().to_string(),
     }))
 }

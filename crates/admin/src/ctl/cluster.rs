@@ -194,6 +194,7 @@ fn plan_text(plan: &JoinPlan) -> String {
         let _ = writeln!(text, "  drop {} records of rules, unless their receivers take them in 5 s", plan.records);
     }
     let _ = writeln!(text, "  keep a copy of what is removed under {}", plan.backup);
+    plan.unsent.iter().for_each(|line| _ = writeln!(text, "{line}."));
     text
 }
 

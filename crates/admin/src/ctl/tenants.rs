@@ -71,7 +71,9 @@ fn delete(call: &mut CommandCall<'_>) -> Outcome {
         (_, true) => "Deleted the tenant with:",
         _ => "The tenant is locked out. It stays in `tenants list` until all members have removed:",
     };
-    call.print(&deletion, format!("{head}\n{}", table::render(&deletion["data"], "*")))
+    let counts = deletion.as_object().into_iter().flatten().filter(|(_, value)| value.is_number());
+    let counts = counts.map(|(name, count)| (name.as_str(), count.clone())).collect();
+    call.print(&deletion, format!("{head}\n{}", table::render(&counts, "*")))
 }
 
 fn usage_as_csv(call: &mut CommandCall<'_>) -> Outcome {

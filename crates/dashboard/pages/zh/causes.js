@@ -42,8 +42,8 @@ export const causes = {
   "record of rules": "条规则记录",
   "records of rules": "条规则记录",
   "{n} more such consequences": "另有 {n} 项此类后果",
-  "{n} replicated records stay unsent until the cluster has a rule with their ids":
-    "{n} 条有副本的记录将保持未发送，直到集群中有相同 ID 的规则",
+  "{n} records of the buffer {name} stay unsent until the cluster has a rule with these ids":
+    "缓冲区 {name} 的 {n} 条记录将保持未发送，直到集群中有相同 ID 的规则",
   "there is no quorum, so the data that this would delete cannot be counted. Nothing has changed":
     "没有多数派，无法统计此操作将删除的数据。未做任何更改",
   // Queues.

@@ -64,6 +64,20 @@ pub fn is_only_here(options: &QueueOptions) -> bool {
     !matches!(options.storage, Storage::Replicated | Storage::Transient)
 }
 
+/// Describes the replicated records that a single node takes into another cluster, whose rules replace its own.
+pub fn stranded_by_join(admin: &Admin) -> Vec<String> {
+    let delivery = &admin.integration.delivery;
+    let filled = delivery.queues().into_iter().filter(|(_, it)| it.queued + it.dead_letters > 0);
+    let describe = |(name, _): (String, _)| {
+        let count = delivery
+            .count_records(|other, it, _| other == name && it.subject.is_some() && it.storage == Storage::Replicated);
+        (count > 0).then(|| {
+            format!("{count} records of the buffer {name} stay unsent until the cluster has a rule with these ids")
+        })
+    };
+    filled.filter_map(describe).collect()
+}
+
 /// Gives the records and the sessions of absent clients to the other members, for a limited time. Returns the rest.
 pub async fn hand_over(admin: &Admin) -> Holdings {
     let (node, delivery) = (&admin.node, &admin.integration.delivery);

@@ -57,6 +57,7 @@ export function askJoin(own, then) {
         text: html`
           ${data.leaves.length > 0 && html`<p>${t("{node} leaves the cluster with {others}.", { node: own, others: data.leaves.join(", ") })}</p>`}
           <${Losses} loss=${data} />
+          ${(data.unsent ?? []).map((/** @type {string} */ line) => html`<p>${translated(line)}</p>`)}
           <p>${t("The users, bans and ACL rules of the cluster replace those of this node.")}</p>
           <p>${t("A copy of the deleted data remains in {path} on the node.", { path: data.backup })}</p>
         `,
