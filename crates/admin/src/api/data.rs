@@ -275,9 +275,8 @@ async fn import(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
     let tenants =
         TenantChoice { only: request.optional_path_part("name"), restores_deleted: fields["restore_deleted"] == true };
     let node = word("node").filter(|name| request.scope_of_node(Some(name)) != Scope::ThisNode);
-    Answer::data(
-        &import_from(admin, node, ImportRequest { source, env, tenants, requester: request.requester() }).await?,
-    )
+    let request = ImportRequest { source, env, tenants, requester: request.requester() };
+    Answer::data(&import_from(admin, node, request).await?)
 }
 
 /// Runs an import, which goes on if the caller leaves. The file of another `node` is copied, so that the rights and the consent of
@@ -305,15 +304,12 @@ async fn import_here(admin: &Admin, request: ImportRequest) -> Result<Imported> 
     let consent = request.requester.consent;
     let mut import = Import::open(admin, request).await?;
     let Some(document) = import.document.take() else { return import.run(admin).await };
-    rules::load(admin, &document, Overlay::Merge, LoadMode::Check, consent)
-        .await
-        .map_err(|it| it.needs_yes.map_or_else(|| nothing_imported(it.message), |refusal| *refusal))?;
+    let load = |mode| rules::load(admin, &document, Overlay::Merge, mode, consent);
+    load(LoadMode::Check).await.map_err(|it| it.needs_yes.map_or_else(|| nothing_imported(it.message), |it| *it))?;
     let mut done = import.run(admin).await?;
-    let skipped = rules::load(admin, &document, Overlay::Merge, LoadMode::Store, consent).await;
-    done.skip(
-        "rules and connectors",
-        skipped.map_err(|it| import_failed(format!("all is imported but the rules: {}", it.message)))?,
-    );
+    let skipped = load(LoadMode::Store).await;
+    let skipped = skipped.map_err(|it| import_failed(format!("all is imported but the rules: {}", it.message)))?;
+    done.skip("rules and connectors", skipped);
     Ok(done)
 }
 

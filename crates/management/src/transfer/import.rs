@@ -1,7 +1,7 @@
 //! Imports a file in two passes: the first checks all of it, and the second writes it in batches. Entries that exist are
 //! overwritten, and none are deleted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ use super::reader::{ExportReader, OwnSections};
 use super::setting_files::path_of;
 use super::spool::Source;
 use super::tenants::{self, Selection};
-use super::{Accounts, Job, Progress, TenantChoice, import_failed, refusal, upload};
+use super::{Accounts, Job, TenantChoice, import_failed, refusal, upload};
 use crate::manifest::owners::Owners;
 use crate::plugins::handle::ApplyMode;
 use crate::refusal::run_blocking;
@@ -253,10 +253,7 @@ impl Import {
                 .map_err(|faults| format!("the ACL file in cluster.hocon, {}", faults.join("; ")))?;
             self.own.acl_file = Some(text.to_owned());
         }
-        self.done.skip(
-            "keys that etc/emqx.conf or a variable sets",
-            std::collections::BTreeSet::from_iter(changes.overridden),
-        );
+        self.done.skip("keys that etc/emqx.conf or a variable sets", BTreeSet::from_iter(changes.overridden));
         changes.notes.iter().for_each(|note| tracing::info!(note, "a key of a backup has no effect"));
         (self.own.settings, self.files, self.document) = (changes.values, files, Some(document));
         Ok(())
@@ -283,13 +280,7 @@ impl Import {
         let (node, settings) = (&job.node, job.node.settings());
         tenants::check_tenants(node, own).and_then(|()| tenants::check_logins(node, data)).map_err(import_failed)?;
         if let Some(reader) = reader {
-            let total = reader.count();
-            job.progress.lock().clone_from(&Progress {
-                job: Some("import".to_owned()),
-                is_checking: true,
-                done: 0,
-                total,
-            });
+            job.begin_pass(reader.count()).is_checking = true;
             let mut check = |mut part, rows| {
                 selection.filter(&mut part);
                 job.advance(rows);
@@ -327,9 +318,8 @@ impl Import {
         let mut settings = job.node.settings();
         if !values.is_empty() {
             let cluster = settings.layers.cluster.clone().into_iter().chain(values).collect();
-            settings = Arc::new(
-                config::reload(&settings, &settings.modules, ReloadSection::None, cluster).map_err(nothing_imported)?,
-            );
+            let next = config::reload(&settings, &settings.modules, ReloadSection::None, cluster);
+            settings = Arc::new(next.map_err(nothing_imported)?);
         }
         if let Some(backup) = backup.take() {
             let mut tables = backup.read_tables(&settings, Clock::epoch()).map_err(nothing_imported)?;
@@ -345,8 +335,7 @@ impl Import {
             data.more_records.retain(|record| !record.is_account());
             done.skip("accounts", ["an API key cannot import them".to_owned()]);
         }
-        let total = reader.as_mut().map_or(data.retained.len() as u64, ExportReader::count);
-        job.progress.lock().clone_from(&Progress { job: Some("import".to_owned()), total, ..Progress::default() });
+        job.begin_pass(reader.as_mut().map_or(0, ExportReader::count)).is_checking = false;
         // An interrupted import must leave nothing open.
         let latches = own.latches.iter().filter_map(|name| Latch::parse(name));
         store(job, latches.map(|latch| Record::new("", latch.key(), json!({}))), done)?;
@@ -374,10 +363,8 @@ impl Import {
             report_skipped(&mut part, done);
             for batch in part.retained.chunks(BATCH) {
                 let refused = if job.node.settings().retainer.enabled {
-                    job.node
-                        .write_retained(batch.to_vec())
-                        .blocking_recv()
-                        .map_err(|_| import_failed("the node stops"))?
+                    let written = job.node.write_retained(batch.to_vec());
+                    written.blocking_recv().map_err(|_| import_failed("the node stops"))?
                 } else {
                     batch.iter().map(|message| message.view().topic.to_owned()).collect()
                 };

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node::Node;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedMutexGuard;
@@ -138,6 +138,12 @@ impl Transfer {
 }
 
 impl Job {
+    fn begin_pass(&self, total: u64) -> MutexGuard<'_, Progress> {
+        let mut progress = self.progress.lock();
+        (progress.done, progress.total) = (0, total);
+        progress
+    }
+
     fn advance(&self, entries: usize) {
         let mut progress = self.progress.lock();
         progress.done += entries as u64;

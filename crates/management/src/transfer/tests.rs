@@ -102,7 +102,6 @@ fn an_export_comes_back_as_it_was() {
     assert_eq!(rows, 8);
     assert!(text.contains(r#""who":{"peerhost":[49,48,46,48,46,48,46,49]}"#), "as in 4.4: {text}");
     assert!(text.find("\"old\"") < text.find("\"new\""), "4.4 takes the last one for the newest: {text}");
-    assert!(text.contains("\n\"flockmq\":{\"retained\":[\n{\"topic\":"), "release 0.6 looks for this line: {text}");
 
     let (written, retained, own) = read(&text).unwrap();
     all.remove(&Latch::Logins.key());

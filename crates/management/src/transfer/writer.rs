@@ -73,7 +73,6 @@ impl<'a> ExportWriter<'a> {
         self.list(out, "auth_mnesia", ordinary.map(|(kind, name, _, user)| user_row(kind, name, &user)))?;
         self.list(out, "acl_mnesia", self.acl_rows(fits_4_4))?;
 
-        // Release 0.6 finds the retained messages of a large file by this line.
         write!(out, "\"date\":{},\n\"{OWN}\":{{", json!(self.date))?;
         let tenants = self.tenants();
         let retained = retained.filter(|it| self.covers(mqtt::tenant::of(it.view().topic), &tenants));
