@@ -377,7 +377,7 @@ mod tests {
         let rest =
             r#""n": -12.5e+3, "file": "a\"\\\n\u00e9\ud83d\ude00é", "flockmq": {"l": [1.5, true, {"é": "\u00e9"}]}}"#;
         for cut in 0..rest.len() {
-            let mut file = open(format!("{{{}{rest}", " ".repeat(CHUNK_BYTES - 1 - cut))).unwrap();
+            let mut file = open(format!("{{\"p\":[\"{}\"],{rest}", "x".repeat(CHUNK_BYTES - 10 - cut))).unwrap();
             assert_eq!((file.value("n"), file.count("flockmq/l")), (Ok(json!(-12.5e3)), 3), "{cut}");
             assert_eq!(items(&mut file, "flockmq/l"), Ok(vec![json!(1.5), json!(true), json!({"é": "é"})]));
             let text = io::read_to_string(file.text("file", &std::env::temp_dir()).unwrap().unwrap());
