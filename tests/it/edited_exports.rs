@@ -77,3 +77,29 @@ fn an_unreadable_value_is_named_and_never_replaced_by_a_default() {
         assert_eq!(answer["data"]["skipped"], json!({"entries that are not valid": [note]}));
     }
 }
+
+#[test]
+fn a_mistake_in_a_denial_opens_nothing_and_a_misspelt_list_is_named() {
+    let mut node = Node::new();
+    let rule = |name, topic, access| json!({"type": "username", "type_value": name, "topic": topic, "action": "sub", "access": access});
+    let mut rules = vec![
+        rule("v", "v/#", "allow"),
+        rule("w", "w/#/x", "deny"),
+        rule("w", "w/#/y", "allow"),
+        rule("w", "w", "allow"),
+    ];
+    // The denial is in a later batch than the rule that it limits.
+    rules.extend((0..1_000).map(|_| rule("w", "w", "allow")));
+    rules.push(rule("v", "v/secret", "Deny"));
+    let done =
+        ask(node.start(), "POST data/import", json!({"version": "4.4", "acl_mnesia": rules, "auth_mnesa": [{}]}));
+    let skipped = &done["data"]["skipped"];
+    assert_eq!(
+        skipped["allowing ACL rules beside an unreadable one that may deny"],
+        json!(["username v v/#"]),
+        "{done}"
+    );
+    assert_eq!(skipped["unknown fields"], json!(["auth_mnesa (did you mean auth_mnesia?)"]), "{done}");
+    assert_eq!(column(&ask(&node, "GET acl/username/v", ""), "topic"), json!([]));
+    assert_eq!(column(&ask(&node, "GET acl/username/w", ""), "topic"), json!(["w/#/x", "w"]));
+}

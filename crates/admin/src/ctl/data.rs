@@ -91,6 +91,9 @@ pub(crate) fn import(call: &mut CommandCall<'_>, success: &str) -> Outcome {
     for (kind, count) in done.imported.iter().filter(|_| call.program == Program::Flockmq) {
         text += &format!("Imported {kind}: {count}\n");
     }
+    if done.imported.is_empty() && call.program == Program::Flockmq {
+        text += "No entry is imported.\n";
+    }
     for (kind, names) in &done.skipped {
         text += &format!("Not imported: {kind}: {}\n", escape_control_characters(&names.join(", ")));
     }

@@ -67,7 +67,10 @@ impl Entries {
             }
             ACL_ENTRY => {
                 let entry: AclEntry = from_slice(&record.value).map_err(unreadable)?;
-                acl::check_rule(kind, name, &AclRule::from(&entry))?;
+                // A denial is kept even with a mistake: without it, the rules behind it would allow more.
+                if entry.allow {
+                    acl::check_rule(kind, name, &AclRule::from(&entry))?;
+                }
                 self.acl.push(record);
             }
             auth::TENANT | auth::LATCH => self.records.push(record),

@@ -200,8 +200,10 @@ impl Import {
             ImportSource::File { filename, path } => {
                 let file = self.find(&filename, path)?;
                 let content = if file.is_dir() { self.job.export_set_aside(&file) } else { open_file(&file) };
+                let is_yaml = file.extension().is_some_and(|end| end == "yaml" || end == "yml");
+                let advice = if is_yaml { ". `flockmq apply` takes the files of `flockmq dump`" } else { "" };
                 let named = |it: Refusal| match it.error.as_str() {
-                    "import_failed" => import_failed(format!("{}: {}", file.display(), it.message)),
+                    "import_failed" => import_failed(format!("{}: {}{advice}", file.display(), it.message)),
                     _ => it,
                 };
                 self.read_content(content.map_err(|error| unreadable(&file, &error))?, env).map_err(named)?;

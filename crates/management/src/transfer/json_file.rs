@@ -124,6 +124,11 @@ impl JsonFile {
         }
     }
 
+    /// Returns the names of the fields that have items.
+    pub fn filled_fields(&self) -> impl Iterator<Item = &str> {
+        self.fields.iter().filter(|(_, field)| field.count > 0).map(|(name, _)| name.as_str())
+    }
+
     /// True if a field exists, and is not `null`.
     pub fn has(&mut self, name: &str) -> bool {
         self.find(name).is_some()

@@ -71,6 +71,8 @@ pub struct ExportReader {
     tenants: BTreeSet<String>,
     /// The newest time of each ACL rule that stands behind a newer one. Our own exports are sorted, and have no such rules.
     unsorted_rules: HashMap<[u8; 16], u64>,
+    /// The names with an unreadable ACL rule that may deny.
+    doubtful_names: BTreeSet<String>,
 }
 
 impl ExportReader {
@@ -94,6 +96,15 @@ impl ExportReader {
         } else if !json.is_missing_or(SETS, b'{') {
             return Err(ExportError::Field("applied_sets1 cannot be read".to_owned()));
         }
+        let known = || LONG_LISTS.into_iter().chain(SHORT_FIELDS).chain([OWN]);
+        for name in json.filled_fields().filter(|name| !name.contains('/') && known().all(|it| it != *name)) {
+            if let Some(meant) = config::nearest_word(name, known()) {
+                data.others
+                    .entry("unknown fields".to_owned())
+                    .or_default()
+                    .insert(format!("{name} (did you mean {meant}?)"));
+            }
+        }
         // Every export has a date. A list that an operator has written says nothing about a fleet.
         data.is_of_old_installation =
             json.value("date")?.is_string() && json.value("flockmq/new_installation")? != true;
@@ -111,7 +122,11 @@ impl ExportReader {
         };
         let frame = ["version", "auth.mnesia.as"].map(|name| (name.to_owned(), short[name].take()));
         let (frame, tenants) = (Map::from_iter(frame), own.tenants.keys().cloned().collect());
-        Ok((ExportReader { json, frame, tenants, unsorted_rules: HashMap::new() }, data, own))
+        Ok((
+            ExportReader { json, frame, tenants, unsorted_rules: HashMap::new(), doubtful_names: BTreeSet::new() },
+            data,
+            own,
+        ))
     }
 
     /// Returns the number of the rows that [`ExportReader::access`] and [`ExportReader::retained`] read.
@@ -120,9 +135,9 @@ impl ExportReader {
     }
 
     /// Reads the bans, ACL rules and users. Of two ACL rules with the same key the newer one counts; from the second call on, the
-    /// other one is left out even if it is in an earlier part.
+    /// other one is left out even if it is in an earlier part. So are the allowing rules of a name with an unreadable denial.
     pub fn access<E: From<ExportError>>(&mut self, take: TakePart<'_, E>) -> Result<(), E> {
-        let ExportReader { json, frame, tenants, unsorted_rules } = self;
+        let ExportReader { json, frame, tenants, unsorted_rules, doubtful_names } = self;
         // A superuser is also among the ordinary users, for older readers.
         let mut special_users = Vec::new();
         for list in ACCESS_LISTS {
@@ -134,7 +149,11 @@ impl ExportReader {
                     let mut export = frame.clone();
                     export
                         .insert(if list == RESTRICTED_RULES { "acl_mnesia" } else { list }.to_owned(), rows.collect());
-                    part = ImportedData::from_json(&Value::Object(export))?;
+                    let export = Value::Object(export);
+                    part = ImportedData::from_json(&export)?;
+                    if !part.invalid.is_empty() {
+                        doubtful_names.extend(names_of_lost_denials(frame, &export["acl_mnesia"]));
+                    }
                 } else {
                     for row in rows {
                         number += 1;
@@ -151,6 +170,7 @@ impl ExportReader {
                         special_users.binary_search(&digest(&User::key(*kind, name))).is_err()
                     });
                 }
+                drop_doubtful_rules(&mut part, doubtful_names);
                 drop_replaced_rules(&mut part, &mut latest, unsorted_rules);
                 take(part, count)
             })?;
@@ -263,6 +283,26 @@ fn check_owners(records: &[Record], is_known: impl Fn(&str) -> bool) -> Result<(
 /// Stands for a key in a set, in less memory.
 fn digest(key: &[u8]) -> [u8; 16] {
     *Sha256::digest(key).first_chunk().expect("SHA-256 has 32 bytes")
+}
+
+/// Returns the names of the ACL rules that cannot be read, and may deny. All clients have the empty name.
+fn names_of_lost_denials(frame: &Map<String, Value>, rows: &Value) -> impl Iterator<Item = String> {
+    let is_lost = |row: &&Value| {
+        let export = frame.clone().into_iter().chain([("acl_mnesia".to_owned(), json!([row]))]).collect();
+        row["access"] != "allow"
+            && row["allow"] != true
+            && ImportedData::from_json(&export).is_ok_and(|it| it.acl.is_empty())
+    };
+    let name = |row: &Value| row["type_value"].as_str().or(row["login"].as_str()).unwrap_or_default().to_owned();
+    rows.as_array().into_iter().flatten().filter(is_lost).map(name)
+}
+
+/// Removes the allowing rules of these names, which the lost denial may have limited.
+fn drop_doubtful_rules(part: &mut ImportedData, names: &BTreeSet<String>) {
+    for ((kind, name, topic, ..), _) in part.acl.extract_if(.., |(_, name, ..), it| it.allow && names.contains(name)) {
+        let skipped = part.others.entry("allowing ACL rules beside an unreadable one that may deny".to_owned());
+        skipped.or_default().insert(format!("{} {name} {topic}", kind.as_str()));
+    }
 }
 
 /// Removes the ACL rules for which another part has a newer one. `latest` is the newest time in the earlier parts of the list.

@@ -97,7 +97,7 @@ pub fn is_archive(source: &mut Source) -> bool {
 fn read_archive(exports: &Exports, packed: &mut Source, export: &mut dyn Write) -> Result<Archive> {
     if !exports.has_archives {
         return Err(import_failed(
-            "it is a gzip archive, such as a backup of EMQX 5, which a node with EMQX_COMPAT=5 imports",
+            "it is a gzip archive, such as a backup of EMQX 5, which a node with EMQX_COMPAT=5 imports. Unpack a compressed export first",
         ));
     }
     let archive = Archive::read(packed, export).map_err(import_failed)?;

@@ -44,9 +44,9 @@ pub struct ExportWriter<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Extent<'a> {
     Cluster(Accounts),
-    /// Those of one tenant, and nothing of the platform.
+    /// The records of one tenant, and nothing of the platform.
     Tenant(&'a str),
-    /// Those of another cluster. Its sets of `apply` do not own entries of this one.
+    /// The records of another cluster. Its sets of `apply` do not own entries of this one.
     SetAside,
 }
 
