@@ -382,6 +382,7 @@ fn messages_in_flight_wait_and_those_of_clean_sessions_and_served_groups_do_not(
 
         node.client("publisher").retain("one", "x");
         node.ctl(&["retainer", "clean", "+"]).has("1 retained message is deleted").fails();
+        assert_eq!(api(node, "DELETE retainer/topics/one?dry_run=true", Value::Null)["code"], 108);
         assert_eq!(node.ctl(&["retainer", "clean", "one"]).ok(), "Cleaned 1 retained messages");
         if durability == "quorum" {
             ["first", "second"].into_iter().for_each(|name| leave_session(node, name, "$share/g/jobs/#"));

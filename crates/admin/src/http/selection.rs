@@ -17,6 +17,10 @@ const WARNINGS_MAX: usize = 20;
 
 /// Calls the handler of an endpoint, and applies the common list parameters that the handler does not support.
 pub(super) async fn call_handler(endpoint: &Endpoint, admin: &Arc<Admin>, mut request: Request) -> Result<Answer> {
+    let wants_dry_run = endpoint.method == Method::DELETE && request.query("dry_run").is_some_and(|it| it != "false");
+    if wants_dry_run && !endpoint.types.query.contains(&"dry_run") {
+        return Err(management::Refusal::bad_parameter("this deletion has no dry_run. Nothing has changed"));
+    }
     let Some(known) = filter_names(endpoint) else { return (endpoint.handler)(admin, request).await };
     // A DELETE refuses unknown filters, so that it cannot delete too much. Caches are exempt: clearing them does no harm.
     if endpoint.method == Method::DELETE && !endpoint.path.ends_with("cache") {
