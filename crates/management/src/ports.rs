@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use auth::AccountKind;
 use config::{HttpListener, HttpTls, ListenAddress};
+use futures_util::future::BoxFuture;
 use net::listen;
 use net::tls::expiry::Expiry;
 use net::tls::installation::{self, Certificate};
@@ -24,8 +25,6 @@ use platform::file_versions::FileVersions;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
-
-use crate::query::BoxFuture;
 
 /// Interval between two attempts to open an HTTP port.
 const RETRY_EVERY: Duration = Duration::from_secs(1);

@@ -19,7 +19,7 @@ use super::pacing::{Backoff, Pacer};
 use super::progress::{DonorInstructions, Load, Progress, Stats};
 use super::signals;
 use super::stages::Stage;
-use crate::losses::departure::is_only_here;
+use crate::losses::local::is_only_here;
 
 /// Interval between two steps of the state machine of an evacuation or a rebalance.
 pub const ROUND: Duration = Duration::from_millis(200);

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use integration::delivery::{QueueOptions, Storage};
+use integration::delivery::Storage;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::count_here;
+use super::local::{count_here, is_only_here};
 use crate::{Admin, Losses, Scope, query, query_table};
 
 /// Time limit for a count on a node that is being removed, perhaps because it hangs.
@@ -57,11 +57,6 @@ impl Holdings {
         let losses = Losses::of_sessions(self.messages).count(self.sessions, "persistent session(s)");
         losses.count(self.delayed, "delayed message(s)").count(self.records, "record(s) of rules")
     }
-}
-
-/// True for a buffer whose records are lost with this node.
-pub fn is_only_here(options: &QueueOptions) -> bool {
-    !matches!(options.storage, Storage::Replicated | Storage::Transient)
 }
 
 /// Describes the replicated records that a single node takes into another cluster, whose rules replace its own.

@@ -13,7 +13,7 @@ use super::handle::{ApplyMode, SettingsJob};
 use super::table::{Plugin, ROWS};
 use super::{PluginChange, Plugins, access, enabled_states, run_blocking};
 use crate::exposures::Snapshot;
-use crate::losses::Expiring;
+use crate::losses::local::Expiring;
 use crate::settings::history::{Edits, History, apply_edits, edits_between};
 use crate::settings::report::{Fault, Faults, Outcome, Report, SettingEffect, fault_lines};
 

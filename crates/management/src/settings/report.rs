@@ -6,7 +6,7 @@ use config::{ChangeEffect, Difference, Origin, Problems, Settings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::losses::Expiring;
+use crate::losses::local::Expiring;
 
 pub type Outcome = Result<Report, Faults>;
 
@@ -66,7 +66,7 @@ impl Report {
         let unloaded = before.modules.plugins.enabled_names().filter(|name| !after.modules.plugins.is_on(name));
         warnings.extend(unloaded.map(|name| format!("this unloads {name}, as plugins.enabled does not list it")));
         for user in &before.access.users {
-            if crate::access::users::configured::is_withdrawn(user, before, after) {
+            if is_withdrawn(user, before, after) {
                 let name = &user.name;
                 warnings.insert(format!(
                     "this deletes the built-in user {name}, unless it existed before or has another password"
@@ -122,6 +122,14 @@ impl Report {
         self.nodes.extend(other.nodes);
         self.expiring = self.expiring.into_iter().chain(other.expiring).reduce(Expiring::merge);
     }
+}
+
+/// True if a value of the cluster has named a user, and neither such a value nor a file does so any longer.
+pub fn is_withdrawn(user: &config::BuiltInUser, before: &Settings, after: &Settings) -> bool {
+    let (start, end) = if user.is_client { ("auth.client.", ".clientid") } else { ("auth.user.", ".username") };
+    let names_it = |key: &str, name: &str| key.starts_with(start) && key.ends_with(end) && name == user.name;
+    let is_in_cluster = |it: &Settings| it.layers.cluster.iter().any(|(key, name)| names_it(key, name));
+    is_in_cluster(before) && !is_in_cluster(after) && !after.values.iter().any(|(key, name)| names_it(key, name))
 }
 
 /// Returns a line for each setting that is valid but probably a mistake.

@@ -113,19 +113,11 @@ pub async fn with_hidden_passwords(node: &Node, settings: &Settings, before: &[B
     names
 }
 
-/// True if a value of the cluster has named a user, and neither such a value nor a file does so any longer.
-pub fn is_withdrawn(user: &BuiltInUser, before: &Settings, after: &Settings) -> bool {
-    let (start, end) = if user.is_client { ("auth.client.", ".clientid") } else { ("auth.user.", ".username") };
-    let names_it = |key: &str, name: &str| key.starts_with(start) && key.ends_with(end) && name == user.name;
-    let is_in_cluster = |it: &Settings| it.layers.cluster.iter().any(|(key, name)| names_it(key, name));
-    is_in_cluster(before) && !is_in_cluster(after) && !after.values.iter().any(|(key, name)| names_it(key, name))
-}
-
 /// Deletes the users that withdrawn values of the cluster have created, unless they have got another password.
 pub async fn delete_withdrawn(node: &Arc<Node>, before: &Settings) {
     let after = node.settings();
     for configured @ BuiltInUser { name, password, .. } in &before.access.users {
-        if !is_withdrawn(configured, before, &after) {
+        if !crate::settings::report::is_withdrawn(configured, before, &after) {
             continue;
         }
         let store = store_of_configured(before, configured);
