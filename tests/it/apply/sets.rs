@@ -65,6 +65,13 @@ fn another_directory_of_the_same_name_removes_nothing_unasked() {
     prune(&node, "one/mqtt").has("two/mqtt").fails();
     assert_eq!(user_names(&node), ["a", "b", "shared-1", "shared-2"]);
 
+    write(&node, "one/team.yaml", &users("both-1 both-2 c d"));
+    write(&node, "two/team.yaml", &users("both-1 both-2 c e"));
+    prune(&node, "one/team.yaml").ok();
+    prune(&node, "two/team.yaml").has("one/team.yaml").fails();
+    write(&node, "copy/team.yaml", &users("both-1 both-2 c"));
+    prune(&node, "copy/team.yaml").has("- users      d").ok();
+
     // An export has the sources.
     let (export, new) = (node.json(&["data", "export"]), started());
     let file = node.root.join("data/backup").join(export["filename"].as_str().unwrap());
@@ -106,6 +113,23 @@ fn a_link_a_clone_and_a_named_set_may_move() {
     named("build-1/v1.yaml", &format!("{SETTING}{}", users("h i"))).ok();
     named("build-2/v2.yaml", &format!("{SETTING}{}", users("h"))).has("- users      i").ok();
     named("foreign/v2.yaml", &format!("{SETTING}{}", users("j"))).has("--yes").fails();
+}
+
+#[test]
+fn a_large_dump_is_streamed_whole_and_changes_nothing() {
+    let node = started();
+    let acl = String::from_iter(
+        (0..5_000).map(|n| format!("- {{username: u{}, topic: t/{n}, action: pub, access: deny}}\n", n % 2_500)),
+    );
+    let names = String::from_iter((0..8_001).map(|n| format!("u{n} ")));
+    write(&node, "fleet.yaml", &format!("{SETTING}{}acl:\n{acl}", users(&names)));
+    prune(&node, "fleet.yaml").has("10502 added").ok();
+    for options in [&["dump"][..], &["dump", "--json"]] {
+        let dump = node.flockmq(options).ok().to_owned();
+        assert_eq!(dump.matches("username").count(), 13_002);
+        write(&node, "fleet.yaml", &dump);
+        prune(&node, "fleet.yaml").has("nothing to change").ok();
+    }
 }
 
 #[test]

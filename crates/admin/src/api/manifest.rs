@@ -20,6 +20,8 @@ use crate::rest::{Answer, Endpoint, Request, Result, archive, endpoint_table};
 pub const APPLY_PATH: &str = "/api/v4/manifest/apply";
 /// The query parameter in which the command describes its files.
 const SOURCE: &str = "source";
+/// A dump with fewer entries is sent whole, with its length.
+const STREAMED_MIN: usize = 10_000;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/manifest" dump, "Returns the settings, tenants, users, ACL rules, bans, accounts, API keys, resources and rules of the cluster, without secrets." -> Manifest;
@@ -30,15 +32,22 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 
 async fn dump(admin: &Admin, request: Request) -> Result<Answer> {
     let dump = Dump::begin(admin, &request.requester()).await?;
-    let count = dump.count.to_string();
-    let body = archive::stream(|mut out| {
-        out.write_all(br#"{"code":0,"data":"#)?;
-        dump.write(&mut out)?;
-        out.write_all(b"}").and_then(|()| out.flush())
-    });
+    if dump.count < STREAMED_MIN {
+        return run_blocking(|| write_answer(dump, Vec::new()))
+            .await?
+            .map(Answer::Json)
+            .map_err(|_| Refusal::stopping());
+    }
+    let (count, body) = (dump.count.to_string(), archive::stream(|out| write_answer(dump, out).map(drop)));
     let busy = || Refusal::new(Code::Unreachable, "busy", "too many dumps and archives are being sent");
     let headers = [("content-type", "application/json"), (TOTAL_HEADER, &count)];
     Ok(Answer::File((headers, body.ok_or_else(busy)?).into_response()))
+}
+
+fn write_answer<W: Write>(dump: Dump, mut out: W) -> std::io::Result<W> {
+    out.write_all(br#"{"code":0,"data":"#)?;
+    dump.write(&mut out)?;
+    out.write_all(b"}").and_then(|()| out.flush()).map(|()| out)
 }
 
 async fn apply(admin: &Admin, request: Request) -> Result<Answer> {

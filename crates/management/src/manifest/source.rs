@@ -17,6 +17,7 @@ pub struct Source {
     pub files: usize,
     /// True if `name:` or `--name` gives the name of the set.
     pub is_named: bool,
+    pub is_file: bool,
     /// True for a single file beside others, whose directory would be a set of the same name.
     pub may_be_part: bool,
 }
@@ -39,10 +40,13 @@ impl Source {
         let others = || owned().filter(|it| it.section != Section::Settings);
         let keeps_only_settings = others().next().is_some() && !others().any(|it| it.is_declared());
         let looks_foreign = keeps_only_settings || 2 * dropped > owned().count();
+        // The file of another team has entries of its own.
+        let is_copy = self.is_file && keys.slots.iter().all(|it| it.is_owned);
+        let may_move = (self.is_named || is_copy) && !looks_foreign;
         match earlier {
             _ if dropped == 0 => None,
             [] => (looks_foreign || self.may_be_part).then(Source::unknown),
-            [old] if self.is_named && self.files >= old.files && !old.contains(self) && !looks_foreign => None,
+            [old] if may_move && self.files >= old.files && !old.contains(self) => None,
             _ => earlier.iter().find(|old| !self.contains(old)).cloned(),
         }
     }

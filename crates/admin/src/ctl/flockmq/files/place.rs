@@ -35,14 +35,14 @@ pub fn find_files(path: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Result
 
 /// Returns the name of the set at `path`, and its source. `option` is the value of `--name`, and `field` that of `name:`.
 pub fn describe(path: &Path, files: usize, option: Option<&str>, field: Option<&str>) -> (String, Source) {
-    let (path, named) = (unresolved(path), option.or(field));
-    let own = if path.is_dir() { path.file_name() } else { path.file_stem() };
+    let (is_file, path, named) = (!path.is_dir(), unresolved(path), option.or(field));
+    let own = if is_file { path.file_stem() } else { path.file_name() };
     let name = named.map_or_else(|| own.unwrap_or_default().to_string_lossy().into_owned(), str::to_owned);
     let has_others = |parent: &Path| list(parent).unwrap_or_default().iter().any(|it| *it != path && is_manifest(it));
     let may_be_part = path.is_file()
         && path.parent().is_some_and(|it| (field == Some(&name) || it.ends_with(&name)) && has_others(it));
     let place = in_repository(&path).unwrap_or(path).to_string_lossy().into_owned();
-    (name, Source { place, files, is_named: named.is_some(), may_be_part })
+    (name, Source { place, files, is_named: named.is_some(), is_file, may_be_part })
 }
 
 /// Returns the absolute path with its links as they are. git-sync points one link at a new directory for each commit.
