@@ -45,6 +45,17 @@ fn a_part_of_a_set_removes_nothing_unasked() {
     }
     assert_eq!(user_names(&node).len(), 8);
 
+    // A link that leads nowhere, and an empty mount point.
+    write(&node, "linked/main.yaml", &users("i j"));
+    write(&node, "shared/users.yaml", &users("k"));
+    symlink("../shared", node.root.join("linked/common")).unwrap();
+    prune(&node, "linked").has("3 added").ok();
+    fs::rename(node.root.join("shared"), node.root.join("moved")).unwrap();
+    node.flockmq(&["apply", "linked"]).has("may be a part of it").ok();
+    prune(&node, "linked").has("--yes").fails();
+    fs::create_dir(node.root.join("shared")).unwrap();
+    prune(&node, "linked").has("--yes").fails();
+
     // A file that is really gone needs no consent.
     fs::remove_file(node.root.join("site/old.yaml")).unwrap();
     prune(&node, "./users/../site/").has("- users      e").has("1 removed").ok();

@@ -24,7 +24,7 @@ const SOURCE: &str = "source";
 const STREAMED_MIN: usize = 10_000;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/manifest" dump, "Returns the settings, tenants, users, ACL rules, bans, accounts, API keys, resources and rules of the cluster, without secrets." -> Manifest;
+    GET "/api/v4/manifest" dump, "Returns the settings, tenants, users, ACL rules, bans, accounts, API keys, resources, rules, queues, streams and schemas of the cluster, without secrets." -> Manifest;
     POST "/api/v4/manifest/apply" apply, "Checks a manifest, and makes the cluster match it. Fields: name, manifest, dry_run, prune, yes." (Run) -> Report;
     DELETE "/api/v4/manifest/sets/{name}" forget, "Ends the ownership of a set. Its entries stay." -> Done;
     GET "/api/v4/manifest/progress" progress, "Returns the step of the manifest that this node applies." -> Progress;

@@ -190,8 +190,9 @@ fn review_ownership(owners: &Owners, source: Option<Source>, plan: &mut Plan) ->
         true => plan.report.needs_yes.push(format!("{cause}. They lack {count} of its entries, which are removed")),
         false => plan.warn(cause),
     }
-    earlier.retain(|it| it.place != source.place && *it != other);
-    earlier.splice(..0, [source.clone(), other]);
+    for it in [other, source.clone()] {
+        earlier.extend(earlier.iter().all(|old| old.place != it.place).then_some(it));
+    }
     Sources { during: earlier, after_pruning: Some(source) }
 }
 
@@ -212,6 +213,7 @@ async fn plan_sections(admin: &Admin, document: Document, requester: &Requester,
     plan.report.needs_yes.extend(bans.losses(admin).await.0);
     let checked = accounts::declare(&manifest.accounts, &manifest.api_keys, plan);
     let accounts = accounts::plan(admin, checked, requester, plan).await?;
+    progress::begin_step("comparing streams, queues and rules", 0);
     let checked = declared::check_entries(&manifest.queues, &manifest.streams, plan);
     let declared = declared::plan(node, checked, &manifest.tenants, plan).await?;
     let Manifest { resources, rules, schemas, settings: values, .. } = manifest;

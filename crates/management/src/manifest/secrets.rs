@@ -2,7 +2,7 @@
 //!
 //! No message quotes the text.
 
-use config::secrets::{is_secret, is_secret_name};
+use config::secrets::{HIDDEN, is_secret, is_secret_name};
 use integration::defaults::{action_fields, resource_fields};
 use integration::form::{Field, FieldKind};
 use serde_json::Value;
@@ -82,7 +82,9 @@ pub fn check(text: &str) -> Verdict {
     let is_reference = |start: &&str| bare.get(..start.len()).is_some_and(|head| head.eq_ignore_ascii_case(start));
     // A key in PEM or JSON may end with its line end.
     let is_document = text.trim_end().contains('\n') && text.starts_with(['-', '{']);
-    if BRACKETS.iter().any(is_between) || tag.is_some_and(is_name) {
+    // Only our own mask keeps the stored secret.
+    let is_mask = (bare.len() > 2 && bare.trim_matches('*').is_empty()) || bare.trim_matches(['[', ']']) == "REDACTED";
+    if BRACKETS.iter().any(is_between) || tag.is_some_and(is_name) || (is_mask && text != HIDDEN) {
         Err("is a placeholder")
     } else if REFERENCES.iter().any(is_reference) {
         Err("is a reference to a secret")
@@ -201,7 +203,8 @@ mod tests {
             "@{vault:pw}", "!secret pw", "!!binary cHc=", "file:///run/pw", "FILE://pw", "op://vault/a/pw", "vault:secret/a#pw",
             "ref+vault://a#/pw", "ENC[AES256_GCM,data:a,iv:b,tag:c,type:str]", "ENC[PKCS7,abc]", "ENC(abc)", "vault:v1:abc",
             "$ANSIBLE_VAULT;1.1;AES256\n6238\n", "-----BEGIN AGE ENCRYPTED FILE-----\nYWdl\n", "-----BEGIN PGP MESSAGE-----\n\nhQ\n",
-            "{\n\t\"data\": \"ENC[AES256_GCM,data:a]\"\n}\n", "U2FsdGVkX19abc", "pw ", " pw", "pw\n", "pw\t", "pw\u{a0}", "\u{feff}pw",
+            "{\n\t\"data\": \"ENC[AES256_GCM,data:a]\"\n}\n", "U2FsdGVkX19abc", "***", "********", "[REDACTED]",
+            "pw ", " pw", "pw\n", "pw\t", "pw\u{a0}", "\u{feff}pw",
         ];
         for text in texts {
             assert!(check(text).is_err(), "{text:?}");

@@ -18,7 +18,8 @@ pub struct Source {
     /// True if `name:` or `--name` gives the name of the set.
     pub is_named: bool,
     pub is_file: bool,
-    /// True for a single file beside others, whose directory would be a set of the same name.
+    /// True for a single file beside others, whose directory would be a set of the same name. Also true for a directory with
+    /// an empty one or a dangling link in it.
     pub may_be_part: bool,
 }
 
@@ -46,6 +47,7 @@ impl Source {
         match earlier {
             _ if dropped == 0 => None,
             [] => (looks_foreign || self.may_be_part).then(Source::unknown),
+            [old] if self.may_be_part && self.files < old.files => Some(old.clone()),
             [old] if may_move && self.files >= old.files && !old.contains(self) => None,
             _ => earlier.iter().find(|old| !self.contains(old)).cloned(),
         }

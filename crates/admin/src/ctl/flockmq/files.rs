@@ -73,7 +73,7 @@ impl Files {
     pub fn read(path: &Path, name: Option<&str>, secrets: Secrets) -> Result<Files, Vec<Fault>> {
         let whole = |file: &Path, message| vec![Fault { file: file.display().to_string(), line: None, message }];
         let mut paths = Vec::new();
-        place::find_files(path, 0, &mut paths).map_err(|(file, why)| whole(&file, why))?;
+        let has_gaps = place::find_files(path, 0, &mut paths).map_err(|(file, why)| whole(&file, why))?;
         if paths.is_empty() {
             return Err(whole(path, "the directory has no file that ends in .yaml, .yml or .json".to_owned()));
         }
@@ -90,6 +90,7 @@ impl Files {
         }
         faults.truncate(FAULTS_MAX);
         (files.name, files.source) = place::describe(path, paths.len(), name, files.named.as_deref());
+        files.source.may_be_part |= has_gaps;
         if faults.is_empty() { Ok(files) } else { Err(faults) }
     }
 

@@ -62,7 +62,10 @@ pub fn plan(node: &Node, entries: &Entries<BanEntry>, plan: &mut Plan) -> Writes
         let fields = match &known {
             None if ban.is_active(now_secs()) => None,
             // A ban that has ended may stay in the files.
-            None => Some(Vec::new()),
+            None => {
+                plan.warn(format!("the ban of {} has ended, and bans nobody", key.title()));
+                Some(Vec::new())
+            }
             Some(Ban { by, reason, until, .. }) => Some(differing([
                 ("until", *until != ban.until),
                 ("by", *by != ban.by),

@@ -20,17 +20,18 @@ fn list(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
     Ok(names.into_iter().map(|name| directory.join(name)).collect())
 }
 
-/// Collects `path`, or the manifests below it.
-pub fn find_files(path: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Result<(), (PathBuf, String)> {
+/// Collects `path`, or the manifests below it. Returns true if files may be missing: a link leads nowhere, or a directory is empty,
+/// as that of a submodule or volume that is not there.
+pub fn find_files(path: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Result<bool, (PathBuf, String)> {
     if !path.is_dir() {
         found.extend((depth == 0 || is_manifest(path)).then(|| path.to_owned()));
-        return Ok(());
+        return Ok(!path.exists());
     }
     if depth == DIRECTORY_DEPTH_MAX {
         return Err((path.to_owned(), format!("it is {depth} directories deep; a link may form a circle")));
     }
     let inner = list(path).map_err(|error| (path.to_owned(), format!("it cannot be read: {error}")))?;
-    inner.iter().try_for_each(|path| find_files(path, depth + 1, found))
+    inner.iter().try_fold(inner.is_empty(), |has_gaps, path| Ok(has_gaps | find_files(path, depth + 1, found)?))
 }
 
 /// Returns the name of the set at `path`, and its source. `option` is the value of `--name`, and `field` that of `name:`.
@@ -39,8 +40,8 @@ pub fn describe(path: &Path, files: usize, option: Option<&str>, field: Option<&
     let own = if is_file { path.file_stem() } else { path.file_name() };
     let name = named.map_or_else(|| own.unwrap_or_default().to_string_lossy().into_owned(), str::to_owned);
     let has_others = |parent: &Path| list(parent).unwrap_or_default().iter().any(|it| *it != path && is_manifest(it));
-    let may_be_part = path.is_file()
-        && path.parent().is_some_and(|it| (field == Some(&name) || it.ends_with(&name)) && has_others(it));
+    let may_be_part =
+        is_file && path.parent().is_some_and(|it| (field == Some(&name) || it.ends_with(&name)) && has_others(it));
     let place = in_repository(&path).unwrap_or(path).to_string_lossy().into_owned();
     (name, Source { place, files, is_named: named.is_some(), is_file, may_be_part })
 }

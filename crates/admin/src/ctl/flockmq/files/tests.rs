@@ -74,7 +74,7 @@ fn a_mistake_has_its_line_and_no_secret() {
         ("users:\n- username: a\n  password: &s3cret", "3: password has no value"),
         ("users:\n- username: a\n  password_env: $s3cret", "3: it needs the name"),
         ("users:\n- username: a\n  password_env: NO_SUCH_VARIABLE", "3: the variable NO_SUCH_VARIABLE: it is not set"),
-        ("users:\n- username: a\n  password_hash: s3cret", "3: it is no hash"),
+        ("users:\n- username: a\n  password_hash: s3cret", "3: password_hash is no hash"),
         ("users:\n- username: a\n  tenant:\n", "3: tenant has no value"),
         ("users:\n- username: a\n\n- username: a", "4: a is declared twice; the first is in a.yaml:2"),
         ("users:\n- username: “a”", "2: it has typographic quotes"),

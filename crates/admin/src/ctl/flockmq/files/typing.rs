@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use config::cluster_values::{self, exists, normalize_boolean_word};
-use config::secrets::{HIDDEN, is_secret};
+use config::secrets::{HIDDEN, is_secret, is_secret_name};
 use integration::defaults::{action_fields, resource_fields};
 use integration::form::{Field, FieldKind};
 use management::manifest::entries::Manifest;
@@ -145,7 +145,7 @@ impl Reader {
             ("array", _) => self.refuse(line, format!("{name} must be a list, whose entries begin with `- `")),
             // A variable of a template may have been empty. Without its tenant or name, an entry would have more rights.
             _ if node.is_null() => {
-                self.refuse(line, format!("{name} has no value; leave it out, or put its text in quotes"))
+                self.refuse(line, format!("{name} has no value; write one. An empty text, ~ and null need quotes"))
             }
             (_, Content::Plain(text) | Content::Quoted(text)) => {
                 read_scalar(name, kind, text, schema).unwrap_or_else(|why| self.refuse(line, format!("{name}{why}")))
@@ -251,6 +251,9 @@ impl Reader {
                         {
                             self.concealed.extend(value.field(LITERAL).is_none().then(|| key.into()));
                             (key, literal)
+                        }
+                        None if is_secret_name(key) && value.fields().any(|(.., it)| it.is_null()) => {
+                            (key, self.refuse(line, NO_TEMPLATES))
                         }
                         None if value.is_null() && value.text() != Some("null") => (key, self.refuse(line, NO_VALUE)),
                         None => (key, self.read_parameters(value, key == "headers")),
