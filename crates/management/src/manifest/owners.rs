@@ -158,12 +158,14 @@ impl Owners {
         is_wanted: fn(&Slot) -> bool,
     ) -> Result<Vec<RecordWrite>> {
         let (mut lists, mut removals) = (self.lists(set, keys, is_wanted).peekable(), Vec::new());
+        let mut outcome = Ok(());
         while lists.peek().is_some() {
             let batch = Vec::from_iter(lists.by_ref().take(BATCH));
             removals.extend(batch.iter().map(|(key, _)| (key.clone(), None)));
-            records::write_many(node, batch).await?;
+            outcome = records::write_many(node, batch).await;
         }
-        Ok(removals)
+        // The disk takes the batches in their order, so the last one tells about all.
+        outcome.map(|()| removals)
     }
 
     fn lists(&self, set: &str, keys: &Keys, is_wanted: fn(&Slot) -> bool) -> impl Iterator<Item = RecordWrite> {

@@ -134,6 +134,7 @@ async fn plan_and_write(admin: &Admin, run: Parsed, source: Option<Source>, requ
     let claims = owners.add(node, &name, &plan.keys, |it| !it.is_owned && it.state == State::Written).await?;
     let has_changes = plan.report.changes.iter().any(|change| change.action != ChangeKind::Orphan);
     let outcome = write_sections(admin, writes, has_changes, yes, requester).await;
+    progress::begin_step("storing the owners", 0);
     // The next run repeats the disconnects for the nodes that have missed them.
     let is_confirmed = outcome.as_ref().ok().filter(|_| prune).map(Vec::is_empty);
     let may_release = move |section| is_confirmed.is_some_and(|by_all| by_all || section != Section::Users);
