@@ -113,6 +113,8 @@ fn without_a_quorum_nothing_is_stored_even_with_consent() {
     until("the list warns", || {
         platform(node, "GET /api/v4/streams", "")["warnings"].to_string().contains("out of date")
     });
+    ctl(node, "queues list").has("may be out of date").ok();
+    node.flockmq(&["streams", "list"]).has("may be out of date").ok();
 
     nodes[1..].iter_mut().for_each(|node| _ = node.start());
     is_healthy(&nodes);

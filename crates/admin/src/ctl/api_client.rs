@@ -60,7 +60,7 @@ pub(crate) struct ApiClient {
     remote: Option<(Runtime, remote::Connection)>,
     /// The members that did not contribute to one of the answers so far, because they are down or did not answer.
     pub silent: BTreeSet<String>,
-    /// The warnings from the answers to change requests, whether these succeeded or failed.
+    /// The warnings from the answers. Those of a change count also if it has failed.
     pub warnings: Vec<String>,
     /// The tenant inside which all requests act.
     pub tenant: Option<String>,
@@ -78,6 +78,8 @@ struct Envelope<T> {
     data: T,
     #[serde(default)]
     meta: Meta,
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 #[derive(Deserialize, Default)]
@@ -205,6 +207,7 @@ impl ApiClient {
                 .extend(serde_json::from_slice(&answer).into_iter().flat_map(|it: AnswerWarnings| it.warnings));
         }
         let envelope: Envelope<T> = decode(&answer)?;
+        self.warnings.extend(envelope.warnings.iter().filter(|_| method == Method::GET).cloned());
         self.silent.extend(envelope.meta.silent.iter().cloned());
         Ok(envelope)
     }

@@ -23,7 +23,7 @@ const QUEUE_OPTIONS: &[Parameter] = &[
     flag("allow-clean", "workers may have QoS 0 or a clean session; --allow-clean=false ends that").switch(),
 ];
 const STREAM_OPTIONS: &[Parameter] = &[
-    option("max-age", "AGE", "older messages are deleted (7d)"),
+    option("max-age", "AGE", "older messages are deleted (7d); with 0 they do not age"),
     option("max-bytes", "SIZE", "the oldest messages beyond this size are deleted (auto)"),
     option("overflow", "MODE", "with refuse, a full stream refuses publishers instead"),
 ];

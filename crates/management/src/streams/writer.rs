@@ -104,9 +104,10 @@ impl Writer {
         mistakes
     }
 
-    /// Returns a warning if all streams and queues together may need more than half of this node's disk.
+    /// Returns a warning if an edit takes more room, and all streams and queues together may need more than half of this node's disk.
     pub fn disk_warning(&self) -> Option<String> {
-        self.edits.values().flatten().next()?;
+        let room = |it: Option<&Declaration>| it.map_or(0, |it| self.limits.bytes_max(it));
+        self.edits.iter().find(|(id, new)| room(new.as_ref()) > room(self.find(id)))?;
         let (_, disk) = platform::host::disk_space(&self.log.0.settings().node.data_dir)?;
         let wanted: u64 = self.outcome().map(|it| self.limits.bytes_max(it)).sum();
         (wanted > disk / 2).then(|| {
