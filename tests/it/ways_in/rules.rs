@@ -324,6 +324,7 @@ fn records_and_dead_letters_of_a_removed_rule_are_deleted_only_with_consent() {
         ("3 dead letters of the buffer refused/post are deleted", "3 records of the buffer waiting/post are deleted");
     node.ctl(&["resources", "delete", "web"]).has(letters).has(records).fails();
     node.ctl(&["buffers", "delete", "waiting/post"]).has(records).fails();
+    node.ctl(&["rules", "dead-letters", "refused", "delete"]).has(letters).fails();
     node.ctl(&["buffers", "dead-letters", "refused/post", "delete"]).has(letters).fails();
     node.ctl(&["buffers", "dead-letters", "refused/post", "delete", "--yes"]).ok();
     becomes(json!(["waiting/post"]), || column(&get(&node, "buffers"), "name"));
@@ -351,6 +352,8 @@ fn records_outlast_a_disabled_resource_and_one_that_goes_with_its_rule() {
         way.remove(&node, &id);
         becomes(json!(["web"]), || column(&get(&node, "resources"), "id"));
     }
+    let again = data(&node, "POST resources", resource("Apply", &receiver.url));
+    assert!(again["warnings"].to_string().contains("removed action Apply/post now go to this resource"), "{again}");
     data(&node, "POST rules", rule("off", json!({})));
     data(&node, "PUT resources/web", json!({"enabled": false}));
     sent.extend(publish(&node, "off"));

@@ -108,7 +108,11 @@ impl DeadLetterOwner {
                 management::rule_engine::buffers::find_buffer(admin, &name).await?;
                 (Scope::Cluster, name)
             }
-            DeadLetterOwner::Rule => (Scope::Cluster, rules::find_rule(admin, request).await?.id),
+            DeadLetterOwner::Rule => {
+                let (id, tables) = (request.path_part("id"), admin.rules.lock().await?);
+                let has_buffers = tables.rules.by_id.contains_key(&id) || tables.retired().any(|it| it.rule.id == id);
+                (Scope::Cluster, has_buffers.then_some(id).ok_or_else(rules::not_found)?)
+            }
             DeadLetterOwner::WebHook => (Scope::Cluster, WEB_HOOK.to_owned()),
             DeadLetterOwner::Bridge => {
                 (request.single_node_scope(), format!("bridge:{}", bridges::find_bridge(admin, request).await?.name))

@@ -172,7 +172,8 @@ fn build_checked_resource(
     let mut resource = fields.apply_to_resource(resource).map_err(Refusal::bad_arguments)?;
     resource.complete(draft).map_err(|it| Refusal::bad_arguments(it.why))?;
     let outcome = resource.check(draft);
-    let warnings = [fields.unknown_resource_warnings(), warnings::for_resource(&resource)].concat();
+    let takeovers = draft.tables.takeover_warnings(&resource);
+    let warnings = [fields.unknown_resource_warnings(), warnings::for_resource(&resource), takeovers].concat();
     outcome.map_err(|it| Refusal::bad_arguments(it.why).with_warnings(&warnings))?;
     Ok((resource, warnings))
 }

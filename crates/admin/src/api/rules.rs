@@ -256,7 +256,7 @@ async fn rule_views_with_counters(admin: &Admin, rules: Vec<Rule>) -> Result<Vec
 }
 
 /// Returns the rule that the request path names.
-pub(super) async fn find_rule(admin: &Admin, request: &Request) -> Result<Rule> {
+async fn find_rule(admin: &Admin, request: &Request) -> Result<Rule> {
     admin.rules.lock().await?.rules.by_id.get(&request.path_part("id")).cloned().ok_or_else(not_found)
 }
 

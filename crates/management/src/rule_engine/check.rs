@@ -131,7 +131,7 @@ impl Checked for Resource {
             check_resource(&mut trial, &draft.environment).map_err(at("config"))?;
         }
         draft.refuse_mistake(|| warnings::refuse_resource_mistakes(self, earlier)).map_err(at("config"))?;
-        Ok(warnings::for_resource(self))
+        Ok([warnings::for_resource(self), draft.tables.takeover_warnings(self)].concat())
     }
 }
 

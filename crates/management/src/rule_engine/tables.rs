@@ -199,6 +199,15 @@ impl Tables {
         self.retired.by_id.get(name).filter(|retired| !self.running_rule(&retired.rule.id).is_some_and(is_back))
     }
 
+    /// Warns of the buffers of removed actions that a new resource takes over by its id.
+    pub fn takeover_warnings(&self, new: &Resource) -> Vec<String> {
+        let is_taken = |it: &&Retired| {
+            it.resource_id() == Some(&new.id) && it.resource.as_ref().is_none_or(|old| old.type_name == new.type_name)
+        };
+        let taken = self.retired().take_while(|_| !self.resources.by_id.contains_key(&new.id)).filter(is_taken);
+        taken.map(|it| format!("the waiting records of the removed action {} now go to this resource", it.id)).collect()
+    }
+
     /// Returns the buffers that end with a removed action. A rule has `sql:RULE` only while it has an action with a resource.
     pub fn buffers_of(&self, retired: &Retired) -> Vec<String> {
         let sends = |rule: &Rule| rule.all_actions().any(|action| action.resource().is_some());
