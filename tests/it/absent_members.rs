@@ -53,7 +53,7 @@ fn a_replaced_node_serves_nobody_from_the_first_contact_until_it_joins() {
     member.signal("CONT");
     assert!(early.ended().is_some());
     assert_refuses(replaced);
-    let join = format!("emqx_ctl cluster join {}", member.name);
+    let join = format!("flockmq cluster join {}", member.name);
     until_logged(replaced, &["[warning]", "node_not_joined", &join, "force-leave"]);
 
     member.signal("STOP");

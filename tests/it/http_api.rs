@@ -68,7 +68,7 @@ fn applications_log_in_and_get_the_answers_of_4_4() {
 
     // The password that everybody knows counts only on the host of the node. Here a proxy sends the request.
     let outside = get("admin:public", "/api/v4/brokers HTTP/1.1\r\nX-Forwarded-For: 10.0.0.1\r\nIgnored:");
-    assert!(outside.status == 401 && outside.body.contains("emqx_ctl mgmt secret admin NEW"), "{}", outside.body);
+    assert!(outside.status == 401 && outside.body.contains("flockmq mgmt secret admin NEW"), "{}", outside.body);
 
     let brokers = get("admin:public", "/api/v4//brokers/");
     assert_eq!(brokers.json()["data"][0]["node"], node.name);

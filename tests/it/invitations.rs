@@ -25,7 +25,7 @@ fn started<const N: usize>() -> [Node; N] {
 fn assert_refused(joiner: &Node, member: &Node) {
     let said = joiner.ctl(&["cluster", "join", &member.name]);
     said.has(&format!("Failed to join the cluster: {{not_invited,{}}}\n", quoted(&member.name)));
-    said.has(&format!("`emqx_ctl cluster invite {}`", joiner.name)).fails();
+    said.has(&format!("`flockmq cluster invite {}`", joiner.name)).fails();
 }
 
 fn add_user(on: &Node, others: &[&Node]) {
@@ -43,7 +43,7 @@ fn after_the_first_user_a_node_needs_an_invitation_for_each_join() {
     c.client("own").retain("of/c", "kept");
     assert_refused(&c, &b);
     assert_eq!(c.retained().len(), 1, "a refusal deletes nothing");
-    let command = format!("emqx_ctl cluster invite {}", c.name);
+    let command = format!("flockmq cluster invite {}", c.name);
     b.logs(&command);
     c.ctl(&["cluster", "doctor", &b.name]).has(&command).fails();
     b.flockmq(&["cluster", "doctor", &c.name]).has(&format!(" cluster invite {}", c.name)).fails();

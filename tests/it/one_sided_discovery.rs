@@ -43,7 +43,7 @@ fn are_one_cluster_with(nodes: &[Node; 2], retained: &[&str]) {
 }
 
 fn advises_join(finder: &Node, joiner: &Node, target: &Node) -> bool {
-    let command = format!("Run `emqx_ctl cluster join {}` on {}", target.name, joiner.name);
+    let command = format!("Run `flockmq cluster join {}` on {}", target.name, joiner.name);
     finder.ctl(&["alarms", "list"]).out.contains(&command)
 }
 
@@ -81,7 +81,7 @@ fn a_node_with_data_is_not_wiped_for_a_finder_and_can_import_what_a_join_sets_as
     are_one_cluster_with(&nodes, &["older"]);
 
     let dir = std::fs::read_dir(nodes[1].root.join("data/backup")).unwrap().next().unwrap().unwrap().path();
-    nodes[1].logs(&format!("emqx_ctl data import {}", dir.display()));
+    nodes[1].logs(&format!("flockmq data import {}", dir.display()));
     nodes[1].ctl(&["data", "import", dir.to_str().unwrap()]).ok();
     are_one_cluster_with(&nodes, &["older", "younger"]);
     until("the cluster has the user", || nodes[0].ctl(&["users", "list"]).ok().contains("ann"));

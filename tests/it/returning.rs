@@ -55,7 +55,7 @@ fn a_node_with_discovery_switched_off_stays_alone_after_a_restart() {
     nodes[1].stop();
     nodes[1].start();
     nodes[1].sees(&[&nodes[1]], &[]);
-    nodes[1].ctl(&["cluster", "doctor"]).has("is switched off by `emqx_ctl cluster discovery off`");
+    nodes[1].ctl(&["cluster", "doctor"]).has("is switched off by `flockmq cluster discovery off`");
     nodes[1].ctl(&["cluster", "discovery", "on"]).ok();
     all_see_all(&nodes);
 }

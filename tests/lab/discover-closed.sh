@@ -38,8 +38,8 @@ forms_and_replaces() {
 waits_for_invitation() {
 	password= new_node s4 "$@"
 	start s4
-	until_ok 30 says "emqx_ctl cluster invite emqx@$a4" ctl s4 cluster discovery
-	until_ok 30 says "emqx_ctl cluster invite emqx@$a4" ctl s4 alarms list
+	until_ok 30 says "flockmq cluster invite emqx@$a4" ctl s4 cluster discovery
+	until_ok 30 says "flockmq cluster invite emqx@$a4" ctl s4 alarms list
 	all_see "s1 s2 s3" "$whole"
 	says "Invite the node successfully." ctl s2 cluster invite "emqx@$a4"
 	all_see "s1 s4" "$(status emqx@{"$a1","$a2","$a3","$a4"})"

@@ -12,7 +12,7 @@ whole=$(status $s1 $s2 $s3)
 # is_refused HOST NAME
 is_refused() {
 	refuses "Failed to join the cluster: {not_invited,'$s1'}
-$s1 lets a new node in only by invitation: run \`emqx_ctl cluster invite $2\` on $s1, and connect from the address of that name." \
+$s1 lets a new node in only by invitation: run \`flockmq cluster invite $2\` on $s1, and connect from the address of that name." \
 		ctl "$1" cluster join $s1
 }
 for h in s1 s2 s3; do node $h emqx@$h.emqx.io cluster.autoclean=4s; done
@@ -24,7 +24,7 @@ says "Join the cluster successfully." ctl s2 cluster join $s1
 ctl s2 users add pump-7 secret-7
 until_ok 10 says pump-7 ctl s1 users list
 is_refused s3 $s3
-until_ok 10 grep -qF "emqx_ctl cluster invite $s3" "$DIR/s1/log/emqx.log.1" || fail "the log lacks the command"
+until_ok 10 grep -qF "flockmq cluster invite $s3" "$DIR/s1/log/emqx.log.1" || fail "the log lacks the command"
 
 echo "-- an invitation counts on each member, and only from the address of its name"
 says "Invite the node successfully." ctl s2 cluster invite $s3

@@ -16,7 +16,7 @@ check() {
 	says "" ctl s1 streams create "brief-$stage" "brief/$stage"
 	prints "" as_keeper mqtt pub s2 -t "brief/$stage" -m kept
 	for h in s1 s2; do comes_to kept as_keeper mqtt sub $h -t "\$stream/brief-$stage@earliest" -C 1 -W 5; done
-	says ok ctl s2 streams update "brief-$stage" --max-age 1h
+	says ok ctl s2 streams update "brief-$stage" --max-age 1h --max-bytes 1GB
 	for h in s1 s2; do ! ctl $h streams delete "brief-$stage" || fail "$h has deleted a message unasked"; done
 	says ok ctl s2 streams delete "brief-$stage" --yes
 	for h in s1 s2; do check_declarations $h; done

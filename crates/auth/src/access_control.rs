@@ -259,7 +259,7 @@ pub fn check_plugins(settings: &Settings) -> Result<(), String> {
     let instead = if missing.contains(&LUA_PLUGIN) {
         LUA_REPLACEMENT
     } else {
-        "`emqx_ctl users` and `allow_anonymous` decide who may connect"
+        "`flockmq users` and `allow_anonymous` decide who may connect"
     };
     Err(format!(
         "{names} {are} switched on and not available: clients would be let in without that check. Take it out of {list} and of \

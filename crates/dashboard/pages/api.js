@@ -155,7 +155,7 @@ function sentence(word) {
     nothing_to_balance: t("The nodes are balanced within the tolerances."),
     node_down: t("No node answers there. Examine the connection to it."),
     bad_cookie: t("The cookies differ. Set the same node.cookie on both nodes."),
-    not_invited: t("That cluster needs an invitation. Run `emqx_ctl cluster invite` with the name of this node there."),
+    not_invited: t("That cluster needs an invitation. Run `flockmq cluster invite` with the name of this node there."),
     already_in_cluster: t("It is a member of this cluster already."),
     name_mismatch: t("Another node answers there, or its name is taken."),
     incompatible_version: `${t("The versions of the two nodes are not compatible.")} ${t("Upgrade all nodes to 0.6 first, or stop all nodes and start them with this version.")}`,

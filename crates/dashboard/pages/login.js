@@ -91,7 +91,7 @@ export function askPassword(username, known) {
     label: t("Old password"),
     type: "password",
     required: true,
-    note: t("Forgotten? On the host of a node: emqx_ctl admins passwd {username} NEW", { username }),
+    note: t("Forgotten? On the host of a node: flockmq admins passwd {username} NEW", { username }),
   };
   const rule = t("8 to 64 characters, of two kinds out of letters, digits and signs.");
   ask({

@@ -154,7 +154,7 @@ impl RoundResult {
         self.remark = remark;
         if self.refused_by().is_some() {
             let separator = if self.remark.is_empty() { "" } else { "; " };
-            self.remark += &format!("{separator}to let this node in, run `emqx_ctl cluster invite {own}` there");
+            self.remark += &format!("{separator}to let this node in, run `flockmq cluster invite {own}` there");
         }
     }
 

@@ -84,7 +84,7 @@ pub fn missing<'a>(name: &str, all: impl Iterator<Item = &'a str>) -> Option<(St
 /// Warns of each schema and message type that a statement names in vain.
 pub fn rule_warnings(node: &Node, registry: &Registry, sql: &str, dialect: rules::Dialect) -> Vec<String> {
     let lacks_births = sql.contains("spb_decode") && !node.settings().modules.loaded.is_on("emqx_mod_sparkplug");
-    let advice = "aliases get no names until you run `emqx_ctl conf set plugins.preset.emqx_mod_sparkplug on`";
+    let advice = "aliases get no names until you run `flockmq conf set plugins.preset.emqx_mod_sparkplug on`";
     let statement = sql.contains("schema_").then(|| rules::Statement::compile_in(dialect, sql).ok()).flatten();
     let fault = |(name, message): &(String, Option<String>)| match registry.0.get(name) {
         Some(schema) => schema.codec(message.as_deref()).err(),

@@ -393,7 +393,7 @@ fn explain_probe_error(own: &LocalNode, target: &str, error: &ProbeError) -> (St
 
 /// Returns the advice for a `joiner` that a `member` has refused.
 pub fn invitation_advice(joiner: &str, member: &str) -> String {
-    format!("run `emqx_ctl cluster invite {joiner}` on {member}, and connect from the address of that name")
+    format!("run `flockmq cluster invite {joiner}` on {member}, and connect from the address of that name")
 }
 
 fn report_certificate(report: &mut Report, check: &str, until_ms: u64) {

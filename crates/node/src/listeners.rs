@@ -197,7 +197,7 @@ impl Listeners {
         let entry = self.find(id)?;
         if let Some(port) = &entry.gateway {
             let plugin = port.kind.plugin();
-            return Err(ListenerControlError::Failed(format!("it closes with `emqx_ctl plugins unload {plugin}`")));
+            return Err(ListenerControlError::Failed(format!("it closes with `flockmq plugins unload {plugin}`")));
         }
         // A listener that is closed by a fault can also be stopped, so that it does not reopen automatically.
         if matches!(*entry.state.lock(), ListenerState::Stopped) {

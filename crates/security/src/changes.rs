@@ -65,7 +65,7 @@ fn winner_over(setup: Setup<'_>, listener: &Listener, general: &str, value: &str
 /// Returns the finding about users whose stored passwords differ from their lines in the configuration.
 pub fn hidden_passwords(users: &[String]) -> Option<Finding> {
     let text = format!("The configured password of {} is NOT IN EFFECT, as a stored one wins", users.join(", "));
-    let remedy = "set it by `emqx_ctl users update` or `clientid update`, or remove its lines";
+    let remedy = "set it by `flockmq users update` or `clientid update`, or remove its lines";
     (!users.is_empty()).then(|| Finding::new("hidden_password", Vec::new(), text, remedy))
 }
 
@@ -103,5 +103,5 @@ pub fn unused_change(settings: &Settings, sources: &Sources, change: &StoredChan
         StoredChange::Ban => "enable_ban is off",
     };
     let names = Vec::from_iter(ignoring.into_iter().map(Listener::full_name)).join(", ");
-    (!names.is_empty()).then(|| format!("The change is NOT IN EFFECT on {names}, as {why}. See `emqx_ctl security`"))
+    (!names.is_empty()).then(|| format!("The change is NOT IN EFFECT on {names}, as {why}. See `flockmq security`"))
 }

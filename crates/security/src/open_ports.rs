@@ -53,7 +53,7 @@ fn removed_source(settings: &Settings, ports: &[ClientPort<'_>]) -> Option<Findi
         let (_, Port { name, .. }) = open.find(|(_, port)| is_removed && covers(&port.name))?;
         let text =
             format!("{name} admits everybody, as a value of the cluster removes or disables {source} of the files");
-        let remedy = format!("restore the source with `emqx_ctl conf unset {source}`, or delete it from the files too");
+        let remedy = format!("restore the source with `flockmq conf unset {source}`, or delete it from the files too");
         Some(Finding::new("removed_source", vec![name.clone()], text, remedy).with_alarm("removed_source"))
     })
 }

@@ -42,11 +42,11 @@ fn default_password(settings: &Settings, kind: AccountKind, name: &str) -> Optio
         management.listeners.iter().filter(|it| it.for_users == is_user || (it.for_users && management.api_v5));
     let ports: Vec<String> = listeners.map(|listener| listener.name.clone()).collect();
     let (account, remedy) = match kind {
-        AccountKind::User => ("dashboard user", format!("emqx_ctl admins passwd {name} PASSWORD")),
+        AccountKind::User => ("dashboard user", format!("flockmq admins passwd {name} PASSWORD")),
         AccountKind::Application if management.has_first_application && management.first_application.name == name => {
             ("API application", "change management.default_application.secret".to_owned())
         }
-        AccountKind::Application => ("API application", format!("emqx_ctl mgmt delete {name}")),
+        AccountKind::Application => ("API application", format!("flockmq mgmt delete {name}")),
     };
     let text = format!(
         "The {account} `{name}` has the default password. It works for all programs of this host, also for a proxy that adds no header"

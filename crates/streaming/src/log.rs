@@ -16,7 +16,7 @@ use platform::Clock;
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// The pause between two looks at a Raft log that is still starting.
 const START_PAUSE: Duration = Duration::from_millis(50);
-const NO_QUORUM: &str = "the Raft log has no quorum, so nothing has changed; `emqx_ctl durable status` shows its state";
+const NO_QUORUM: &str = "the Raft log has no quorum, so nothing has changed; `flockmq durable status` shows its state";
 const NO_LOG: &str = "streams and declared queues need the Raft log: set mqtt.session_durability = quorum on all nodes";
 
 #[derive(Clone)]

@@ -84,7 +84,7 @@ impl Signals {
             .for_each(|it| node.alarms().deactivate(&alarm(it)));
         for (name, count) in letters.iter().filter(|(name, count)| self.letters.get(*name) != Some(count)) {
             let text = format!(
-                "the queue {name} has dead letters: {count}. `emqx_ctl queues dead-letters '{name}'` lists them"
+                "the queue {name} has dead letters: {count}. `flockmq queues dead-letters '{name}'` lists them"
             );
             node.alarms().update(&alarm(name), json!({"queue": name, "dead_letters": count}), text);
         }
@@ -115,7 +115,7 @@ impl Signals {
             && kept_secs + 1 < terms.max_age_secs.into()
         {
             let text = format!(
-                "the stream {name} is full, and drops messages before their max_age. `emqx_ctl streams update '{name}' --max-bytes SIZE` gives it more room"
+                "the stream {name} is full, and drops messages before their max_age. `flockmq streams update '{name}' --max-bytes SIZE` gives it more room"
             );
             let details = json!({"stream": name, "kept_secs": kept_secs, "max_age_secs": terms.max_age_secs});
             node.alarms().update(&alarm, details, text);

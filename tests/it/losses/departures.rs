@@ -30,7 +30,8 @@ fn a_removed_node_hands_over_what_it_can() {
 
     let said = stays.ctl(&["cluster", "force-leave", &goes.name]);
     assert!(said.ok().starts_with("Remove the node from cluster successfully.\nCluster status:"), "{said:?}");
-    assert!(said.ok().ends_with("]\n7 waiting messages are deleted.\n1 persistent session is deleted."), "{said:?}");
+    assert!(said.ok().ends_with(']'), "{said:?}");
+    assert_eq!(said.err, "Warning: 7 waiting messages are deleted.\nWarning: 1 persistent session is deleted.\n");
     assert_eq!(count_in_session(stays, "away"), Some(COUNT));
     assert_eq!(column(&get(stays, "buffers"), "queued"), json!([COUNT]));
 }
@@ -70,9 +71,9 @@ fn a_join_names_only_what_does_not_come_along() {
     assert_eq!(plan["unsent"], json!([unsent]));
     assert_eq!(get(node, "cluster/losses")["sessions"], 0);
 
-    let lost = format!("]\n1 retained message is deleted.\n{unsent}.");
     let said = node.ctl(&["cluster", "join", &target.name]);
-    assert!(said.ok().ends_with(&lost), "{said:?}");
+    assert!(said.ok().ends_with(']'), "{said:?}");
+    assert_eq!(said.err, format!("Warning: 1 retained message is deleted.\nWarning: {unsent}.\n"));
     until("the session has come along", || count_in_session(target, "away") == Some(COUNT));
 }
 

@@ -238,14 +238,14 @@ async fn leave(admin: &Admin, _: Request) -> Result<Answer> {
     let _hand_over = admin.integration.delivery.begin_hand_over();
     if is_member(node).await && !admin.integration.delivery.wait_until_handed_over().await {
         let text =
-            "no other node has taken over the waiting records of the rules: see `emqx_ctl buffers list`, and try again";
+            "no other node has taken over the waiting records of the rules: see `flockmq buffers list`, and try again";
         return Err(Refusal::new(Code::Unknown, "busy", text));
     }
     // The node leaves only after all its sessions have moved.
     let losses = Holdings { delayed: Holdings::of_this_node(admin).await.delayed, ..Holdings::default() }.losses();
     match node.leave_cluster().await {
         None => {
-            let text = "the other nodes have not taken over the sessions yet: see `emqx_ctl durable status` and the log, and try again. \
+            let text = "the other nodes have not taken over the sessions yet: see `flockmq durable status` and the log, and try again. \
                         If no other member runs, start one, or remove them with `force-leave`";
             Err(Refusal::new(Code::Unknown, "busy", text))
         }

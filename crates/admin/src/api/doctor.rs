@@ -143,7 +143,7 @@ fn session_findings(node: &str, replica: &ReplicaStatus, members: usize) -> Vec<
             "session groups",
             Verdict::Advice,
             found,
-            "`emqx_ctl durable divide` spreads them over the nodes, and cannot be undone",
+            "`flockmq durable divide` spreads them over the nodes, and cannot be undone",
         ));
     }
     findings
@@ -171,7 +171,7 @@ fn stop_time_finding(node: &str, groups: &[GroupStatus], running: &[String], lim
         "a scale-down may have to copy {} to one node, which takes about {needed} s, but node.stop_timeout is {limit} s",
         size(bytes)
     );
-    let advice = "raise node.stop_timeout (in the Helm chart: terminationGracePeriodSeconds), or remove nodes with `emqx_ctl cluster leave`";
+    let advice = "raise node.stop_timeout (in the Helm chart: terminationGracePeriodSeconds), or remove nodes with `flockmq cluster leave`";
     let (node, check, advice) = (node.to_owned(), "session groups".into(), advice.into());
     (needed > limit).then_some(Finding { node, check, result: Verdict::Warning, found, advice })
 }
@@ -189,12 +189,12 @@ async fn discovery_finding(admin: &Admin) -> Option<Finding> {
         None if switch == cluster::DiscoveryMode::OffUntilStart => (
             Verdict::Skipped,
             format!("{strategy} rests until the next start, because this node left its cluster"),
-            "`emqx_ctl cluster discovery on`, or a join, ends that at once",
+            "`flockmq cluster discovery on`, or a join, ends that at once",
         ),
         None if !is_on => (
             Verdict::Skipped,
-            format!("{strategy} is switched off by `emqx_ctl cluster discovery off`"),
-            "`emqx_ctl cluster discovery on`, or a join, ends that",
+            format!("{strategy} is switched off by `flockmq cluster discovery off`"),
+            "`flockmq cluster discovery on`, or a join, ends that",
         ),
         None => (Verdict::Skipped, format!("{strategy}: the first round goes on"), ""),
         Some(answer) => {

@@ -98,7 +98,7 @@ async fn divide(admin: &Admin, _: Request) -> Result<Answer> {
         }
         if let Some((node, _)) = replicas().find(|(_, it)| it.import.is_some()) {
             return refuse(format!(
-                "{node} still imports its earlier sessions: try again when `emqx_ctl durable status` shows no import"
+                "{node} still imports its earlier sessions: try again when `flockmq durable status` shows no import"
             ));
         }
         // Any other refusal has priority, and needs no query.

@@ -26,7 +26,7 @@ async fn disable(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 fn servers(admin: &Admin) -> Result<Vec<HookServerStatus>> {
-    let text = "the plugin is off: run `emqx_ctl plugins load emqx_exhook` first";
+    let text = "the plugin is off: run `flockmq plugins load emqx_exhook` first";
     admin.integration.exhook.status().ok_or_else(|| Refusal::new(Code::Unknown, "not_started", text))
 }
 

@@ -222,7 +222,7 @@ async fn change_local_listener(admin: &Admin, identifier: &str, change: Listener
         // Stopping the internal listener raises no alarm, because no load balancer sends clients to it.
         if change == ListenerChange::Stop && !listener.id.ends_with(":internal") {
             let message =
-                format!("An operator has stopped {identifier}: `emqx_ctl listeners start {identifier}` opens it");
+                format!("An operator has stopped {identifier}: `flockmq listeners start {identifier}` opens it");
             admin.node.alarms().activate(&alarm, json!({ "listener": identifier }), message);
         } else {
             admin.node.alarms().deactivate(&alarm);

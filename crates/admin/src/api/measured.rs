@@ -105,7 +105,7 @@ fn check_topic_name(topic: String) -> Result<String> {
 }
 
 fn not_loaded_refusal() -> Refusal {
-    let message = "no node looks for slow subscriptions: emqx_ctl modules load emqx_mod_slow_subs";
+    let message = "no node looks for slow subscriptions: flockmq modules load emqx_mod_slow_subs";
     Refusal::new(Code::Unknown, "module_not_loaded", message)
 }
 

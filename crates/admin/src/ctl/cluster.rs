@@ -134,7 +134,8 @@ fn print_change(call: &mut CommandCall<'_>, change: &ClusterChange, status_text:
     let Some(status) = &change.status else { return call.print(change, "Ignore.\n") };
     let members = if call.program == Program::Flockmq { members_table(status) } else { status_text(status) };
     let mut text = format!("{done}\n{members}{}", unconfirmed_leave_warning(&change.untold_nodes, call.program));
-    change.lost.iter().for_each(|loss| _ = writeln!(text, "{loss}."));
+    // Warnings go to stderr, so the output stays that of EMQ X.
+    call.api.warnings.extend(change.lost.iter().map(|loss| format!("{loss}.")));
     if let Some(count) = change.dropped_records {
         let _ = writeln!(text, "Records of rules that were dropped, as their receivers did not take them: {count}");
     }

@@ -213,8 +213,8 @@ impl Authenticator {
 
 fn default_password_advice(kind: AccountKind, name: &str) -> String {
     let command = match kind {
-        AccountKind::Application => format!("emqx_ctl mgmt secret {name} NEW"),
-        AccountKind::User => format!("emqx_ctl admins passwd {name} NEW"),
+        AccountKind::Application => format!("flockmq mgmt secret {name} NEW"),
+        AccountKind::User => format!("flockmq admins passwd {name} NEW"),
     };
     format!("The password `{KNOWN_PASSWORD}` counts only on the host of the node. Set another one there: {command}")
 }

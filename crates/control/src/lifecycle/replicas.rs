@@ -43,11 +43,11 @@ pub(super) async fn wait_for_consent(node: &impl LifecycleDriver, limit: Duratio
     if is_late && risk == StopRisk::None {
         tracing::warn!(
             "the node stops before the other nodes have confirmed its last steps. Its replicated sessions keep what was \
-             acknowledged. If `emqx_ctl durable status` shows no quorum on a node that stays, start this node again"
+             acknowledged. If `flockmq durable status` shows no quorum on a node that stays, start this node again"
         );
     } else if is_late {
         tracing::error!(
-            "the other nodes have not taken over the replicated sessions in time. If `emqx_ctl durable status` shows no quorum there, \
+            "the other nodes have not taken over the replicated sessions in time. If `flockmq durable status` shows no quorum there, \
              start this node again and wait until they have caught up"
         );
     }
@@ -63,7 +63,7 @@ async fn move_replicas(node: &impl LifecycleDriver) -> Option<()> {
         if progress.is_last && (progress.has_sessions || has_own_sessions(node).await) {
             tracing::warn!(
                 "the node stays in its cluster, because no member runs that could take its sessions. Start one, or remove them \
-                 with `emqx_ctl cluster force-leave`"
+                 with `flockmq cluster force-leave`"
             );
             return None;
         }
@@ -145,7 +145,7 @@ pub(super) async fn replicate_before_mode_switch(node: &impl LifecycleDriver, li
         if node.now() >= deadline {
             return tracing::error!(
                 sessions,
-                "sessions are not replicated yet, and those in memory end with this node: run `emqx_ctl durable adopt` before the next \
+                "sessions are not replicated yet, and those in memory end with this node: run `flockmq durable adopt` before the next \
                  node stops"
             );
         }

@@ -19,7 +19,7 @@ pub const FAREWELL: Duration = Duration::from_millis(100);
 /// Time limit for moving sessions into the Raft log at a switch to `quorum`.
 const ADOPT_LIMIT: Duration = Duration::from_secs(4);
 const STILL_NEEDED: &str = "The node has stopped before other nodes had taken over its session groups, and may have the only copy \
-                            of some. Keep its data and start it again. `emqx_ctl cluster leave` waits until its replicas have moved";
+                            of some. Keep its data and start it again. `flockmq cluster leave` waits until its replicas have moved";
 const ONE_COPY: &str = "some session groups go on with one copy, until the other nodes have made more";
 
 /// The steps of a stop that the driver runs, in their order.

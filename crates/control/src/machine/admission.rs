@@ -104,15 +104,15 @@ impl<D: Driver> Control<D> {
 /// Describes for the log file how a node that is out of its cluster can return.
 fn rejoin_hint(discovery: DiscoveryMode, discovers: bool) -> &'static str {
     match discovery {
-        _ if !discovers => "It stays out until `emqx_ctl cluster join`",
+        _ if !discovers => "It stays out until `flockmq cluster join`",
         DiscoveryMode::On => {
-            "Automatic discovery joins it again as a new member; `emqx_ctl cluster discovery off` prevents that"
+            "Automatic discovery joins it again as a new member; `flockmq cluster discovery off` prevents that"
         }
         DiscoveryMode::OffUntilStart => {
-            "It stays out until its next start, or `emqx_ctl cluster discovery on`; `emqx_ctl cluster discovery off` keeps it out \
+            "It stays out until its next start, or `flockmq cluster discovery on`; `flockmq cluster discovery off` keeps it out \
              for good"
         }
-        DiscoveryMode::Off => "It stays out until `emqx_ctl cluster discovery on`, or a join",
+        DiscoveryMode::Off => "It stays out until `flockmq cluster discovery on`, or a join",
     }
 }
 

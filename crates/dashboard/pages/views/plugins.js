@@ -97,7 +97,7 @@ function consequence({ name, type }, change) {
   if (type === "protocol" && change === "reload")
     return t("If its addresses or the settings of its protocol have changed, its clients are disconnected.");
   if (change !== "unload") return t("Each node reads its own files. If that fails, nothing changes on that node.");
-  if (name === "emqx_dashboard") return t("The dashboard closes. To open it again: emqx_ctl plugins load emqx_dashboard");
+  if (name === "emqx_dashboard") return t("The dashboard closes. To open it again: flockmq plugins load emqx_dashboard");
   return type === "auth" || name === "emqx_mod_acl_internal"
     ? t("It no longer checks clients. The other sources, allow_anonymous and acl_nomatch decide.")
     : t("It stays unloaded after a restart. Clients stay connected.");

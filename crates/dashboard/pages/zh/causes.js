@@ -355,8 +355,8 @@ export const causes = {
   "with connections = one all nodes need the same topics: change the settings":
     "使用 connections = one 时所有节点须有相同的主题：请修改配置",
   "no node has the connection": "没有节点持有该连接",
-  "this node waits until it has joined a cluster; `emqx_ctl bridges start` lets it connect alone":
-    "本节点在加入集群前不会连接；`emqx_ctl bridges start` 可让它单独连接",
+  "this node waits until it has joined a cluster; `flockmq bridges start` lets it connect alone":
+    "本节点在加入集群前不会连接；`flockmq bridges start` 可让它单独连接",
   "{peer} no longer has the connection": "{peer} 已不再持有该连接",
   "the other broker has not answered yet": "对端尚未响应",
   "no answer yet": "尚无响应",
@@ -422,8 +422,8 @@ export const causes = {
   'it must be one line of at most {n} ASCII characters, such as "a:1883 b:1883"':
     '须为单行且不超过 {n} 个 ASCII 字符，如 "a:1883 b:1883"',
   "it names no node": "未指定任何节点",
-  "The node is evacuated, and gets no clients until `emqx_ctl rebalance stop`":
-    "节点处于疏散状态，执行 `emqx_ctl rebalance stop` 前不接受客户端",
+  "The node is evacuated, and gets no clients until `flockmq rebalance stop`":
+    "节点处于疏散状态，执行 `flockmq rebalance stop` 前不接受客户端",
   "no recipient is available": "没有可用的目标节点",
   "the recipients do not take them": "目标节点不接收",
   "{n} sessions stay on this node, as {+why}": "{n} 个会话仍留在本节点：{+why}",
@@ -443,8 +443,8 @@ export const causes = {
   "{node} has not confirmed the change, and applies it as soon as it can": "{node} 尚未确认变更，将尽快应用",
   "This node cannot apply the cluster's values of {keys}: {+why}": "本节点无法应用 {keys} 的集群级配置：{+why}",
   "{file} cannot be written: {+why}": "无法写入 {file}：{+why}",
-  "the HTTP API takes only certificates and keys in etc/certs, and paths that are in use. `emqx_ctl conf set` takes any path":
-    "HTTP API 只接受 etc/certs 中的证书和私钥，以及正在使用的路径。其他路径请用 `emqx_ctl conf set`",
+  "the HTTP API takes only certificates and keys in etc/certs, and paths that are in use. `flockmq conf set` takes any path":
+    "HTTP API 只接受 etc/certs 中的证书和私钥，以及正在使用的路径。其他路径请用 `flockmq conf set`",
   "the cluster holds at most {n} values of {size} bytes together": "集群级配置最多 {n} 项，共 {size} 字节",
   "{name} is in use: change {key} first": "{name} 正在使用，请先修改 {key}",
   "the change {id} is undone already": "变更 {id} 已被撤销",
@@ -539,7 +539,7 @@ export const causes = {
   "must be {min} to {max}": "须在 {min} 到 {max} 之间",
   "the plugin {name} is not loaded; plugins.enabled loads it": "插件 {name} 未加载，可通过 plugins.enabled 加载",
   "{name} has no address": "{name} 没有地址",
-  "it closes with `emqx_ctl plugins unload {name}`": "请用 `emqx_ctl plugins unload {name}` 关闭它",
+  "it closes with `flockmq plugins unload {name}`": "请用 `flockmq plugins unload {name}` 关闭它",
   "there is no zone {name}": "没有名为 {name} 的 Zone",
   "no listener uses {name}": "没有监听器使用 {name}",
   "{id} listener on {address}: {+why}": "监听器 {id}（{address}）：{+why}",

@@ -518,8 +518,8 @@ export const cluster = {
   "not loaded on {nodes}": "{nodes} 上未加载",
   "Each node reads its own files. If that fails, nothing changes on that node.":
     "各节点读取自己的配置文件。如果失败，该节点保持原状。",
-  "The dashboard closes. To open it again: emqx_ctl plugins load emqx_dashboard":
-    "Dashboard 将关闭。重新开启：emqx_ctl plugins load emqx_dashboard",
+  "The dashboard closes. To open it again: flockmq plugins load emqx_dashboard":
+    "Dashboard 将关闭。重新开启：flockmq plugins load emqx_dashboard",
   "It no longer checks clients. The other sources, allow_anonymous and acl_nomatch decide.":
     "它将不再检查客户端，改由其他来源、allow_anonymous 和 acl_nomatch 决定。",
   "It stays unloaded after a restart. Clients stay connected.": "重启后仍保持卸载。客户端保持连接。",

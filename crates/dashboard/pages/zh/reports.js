@@ -353,8 +353,8 @@ export const reports = {
   "{node} was stopped": "{node} 已被停止",
   "{node} is down: {+why}. Start it, or run `{command}` if it is gone for good":
     "{node} 已宕机：{+why}。请启动它；若已永久下线，请执行 `{command}`",
-  "This node refuses clients: the cluster of {member} misses a member named {own}, and this node does not have its data. Run `{join}` here. If this node is meant to stay alone, run `{remove}` on {other}, or `emqx_ctl cluster leave` here":
-    "本节点拒绝客户端：{member} 的集群缺少名为 {own} 的成员，而本节点没有它的数据。请在此执行 `{join}`。若要独立运行，请在 {other} 上执行 `{remove}`，或在此执行 `emqx_ctl cluster leave`",
+  "This node refuses clients: the cluster of {member} misses a member named {own}, and this node does not have its data. Run `{join}` here. If this node is meant to stay alone, run `{remove}` on {other}, or `flockmq cluster leave` here":
+    "本节点拒绝客户端：{member} 的集群缺少名为 {own} 的成员，而本节点没有它的数据。请在此执行 `{join}`。若要独立运行，请在 {other} 上执行 `{remove}`，或在此执行 `flockmq cluster leave`",
   "this node has not reached it": "本节点未能连上它",
   "it was stopped": "它已被停止",
   "its process has ended without an orderly stop": "其进程异常退出",
@@ -363,11 +363,11 @@ export const reports = {
   "it is no longer in the cluster of this node": "它已不在本节点的集群中",
   "cluster.state in the data directory was damaged or missing, and is restored from its copy. Nothing is lost. Look for errors of the disk (dmesg, smartctl)":
     "数据目录中的 cluster.state 损坏或缺失，已从副本恢复，没有丢失数据。请检查磁盘错误（dmesg、smartctl）",
-  "cluster.state in the data directory is damaged and has no readable copy. This node runs alone, with its data and a new identity. If it was a member of a cluster, run `emqx_ctl cluster join` with the name of another member; otherwise `{command}`":
-    "数据目录中的 cluster.state 已损坏且没有可读副本。本节点保留数据，以新身份独立运行。若它曾属于集群，请用另一成员的名称执行 `emqx_ctl cluster join`；否则执行 `{command}`",
+  "cluster.state in the data directory is damaged and has no readable copy. This node runs alone, with its data and a new identity. If it was a member of a cluster, run `flockmq cluster join` with the name of another member; otherwise `{command}`":
+    "数据目录中的 cluster.state 已损坏且没有可读副本。本节点保留数据，以新身份独立运行。若它曾属于集群，请用另一成员的名称执行 `flockmq cluster join`；否则执行 `{command}`",
   "This node refuses persistent sessions and messages for them: {+why}": "本节点拒绝持久会话及发给它们的消息：{+why}",
-  "This node refuses persistent sessions and all messages of QoS 1 and 2: it has no data or no list of members, and its cluster may be out of reach. `emqx_ctl cluster discovery` shows who is silent. If this is a new cluster, start these nodes or run `emqx_ctl durable found`":
-    "本节点拒绝持久会话及所有 QoS 1、2 消息：它没有数据或成员列表，其集群可能不可达。`emqx_ctl cluster discovery` 显示无响应的节点。若是新集群，请启动这些节点或执行 `emqx_ctl durable found`",
+  "This node refuses persistent sessions and all messages of QoS 1 and 2: it has no data or no list of members, and its cluster may be out of reach. `flockmq cluster discovery` shows who is silent. If this is a new cluster, start these nodes or run `flockmq durable found`":
+    "本节点拒绝持久会话及所有 QoS 1、2 消息：它没有数据或成员列表，其集群可能不可达。`flockmq cluster discovery` 显示无响应的节点。若是新集群，请启动这些节点或执行 `flockmq durable found`",
   "The {+what} of {node} is nearly full. So the largest queues lose their oldest messages or refuse new ones (mqueue_overflow), and if that is not enough, this node refuses all messages for persistent sessions. Clients can still take theirs. Make room there, or end the sessions with the longest queues: `{command}`":
     "{node} 的{+what}将满。最大的队列会丢弃最旧的消息或拒绝新消息（mqueue_overflow）；若仍不够，本节点将拒绝发给持久会话的所有消息。客户端仍可接收已有消息。请释放空间，或结束队列最长的会话：`{command}`",
   "A sync of this node's disk takes {own_ms} ms, and {others_ms} ms on a quorum of the others. So this node leaves the lead to them, and its own persistent clients wait longer. Check the disk":
@@ -384,8 +384,8 @@ export const reports = {
   "The session groups {groups} have {n} of {all} copies: {+why}. {+rest}":
     "会话组 {groups} 应有 {all} 个副本，现有 {n} 个：{+why}。{+rest}",
   "A further failure may stop them or lose messages": "再有故障可能导致不可用或丢失消息",
-  "This new node is getting its replicas of the session groups that lack a copy. Stop no other node until it is ready. `emqx_ctl durable status` shows the progress":
-    "此新节点正在接收缺少副本的会话组的副本。在它就绪之前请勿停止其他节点。可用 `emqx_ctl durable status` 查看进度",
+  "This new node is getting its replicas of the session groups that lack a copy. Stop no other node until it is ready. `flockmq durable status` shows the progress":
+    "此新节点正在接收缺少副本的会话组的副本。在它就绪之前请勿停止其他节点。可用 `flockmq durable status` 查看进度",
   "Copies of the sessions are removed, damaged or restored from a backup, and the others were no quorum. {+fate}. Other nodes may name further groups. This alarm stays until it is cleared: {command}":
     "部分会话副本被删除、损坏或从备份恢复，其余副本不足多数派。{+fate}。其他节点可能还会列出别的组。此告警须手动解除：{command}",
   "The session groups {groups} had no copy left and have begun empty: ALL their sessions and messages are lost":
@@ -397,10 +397,10 @@ export const reports = {
   "it takes too long": "耗时过长",
   "its disk does not take them ({+error}). Make room there, or look for its errors (dmesg)":
     "磁盘无法写入（{+error}）。请释放空间或检查磁盘错误（dmesg）",
-  "the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck":
-    "无法选出领导者。`emqx_ctl durable status` 显示哪个节点的磁盘卡住",
-  "it has no quorum without {nodes}. Keep their data. Start these nodes or mend the network. If they are lost for good, `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had":
-    "缺少 {nodes}，无法形成多数派。请保留其数据。请启动这些节点或修复网络。若已永久丢失，`emqx_ctl cluster force-leave` 可让其余节点继续运行，但仅存于其上的消息会丢失",
+  "the nodes find no leader. `flockmq durable status` shows whose disk is stuck":
+    "无法选出领导者。`flockmq durable status` 显示哪个节点的磁盘卡住",
+  "it has no quorum without {nodes}. Keep their data. Start these nodes or mend the network. If they are lost for good, `flockmq cluster force-leave` lets the others go on without the messages that only they had":
+    "缺少 {nodes}，无法形成多数派。请保留其数据。请启动这些节点或修复网络。若已永久丢失，`flockmq cluster force-leave` 可让其余节点继续运行，但仅存于其上的消息会丢失",
   "This node has no replica of the sessions yet. It waits for {nodes}: start or upgrade these nodes, or remove them":
     "本节点还没有会话副本，正在等待 {nodes}：请启动、升级或移除这些节点",
   "{node} runs a release before 0.6, which cannot be in a cluster with this version. {+advice}":
@@ -412,7 +412,7 @@ export const reports = {
     "其他节点在缺少本节点部分消息的情况下继续运行，其中一个是从旧的磁盘副本启动的。本节点将合并队列，消息可能重复或乱序，QoS 2 也不例外。订阅变更可能丢失。此告警须手动解除：{command}",
   "The copies of the sessions on {nodes} are removed, damaged or restored from a backup, and the others were no quorum. The cluster goes on with the longest copy that is left. Messages and subscriptions that only the former had are lost. This alarm stays until it is cleared: {command}":
     "{nodes} 上的会话副本被删除、损坏或从备份恢复，其余副本不足多数派。集群使用剩余最长的副本继续运行，仅存于前者的消息和订阅已丢失。此告警须手动解除：{command}",
-  "{+why}. `emqx_ctl durable status` shows the progress": "{+why}。`emqx_ctl durable status` 显示进度",
+  "{+why}. `flockmq durable status` shows the progress": "{+why}。`flockmq durable status` 显示进度",
   "{+why}. With mqtt.session_alone_after, one of two nodes goes on by itself":
     "{+why}。设置 mqtt.session_alone_after 后，两个节点中的一个可自行继续运行",
   "its disk has no room for a copy of {size}. Make room there, or end the sessions with the longest queues. Do not delete data/replica: it may have messages that no other node has":
@@ -424,12 +424,12 @@ export const reports = {
   "drops its oldest messages": "丢弃最旧的消息",
   "holds its publishers back": "暂停其发布者",
   "drops its oldest messages or holds its publishers back (mqueue_overflow)": "丢弃最旧的消息或暂停其发布者（mqueue_overflow）",
-  "Keep the data of {nodes}, and start these nodes again. They have stopped before their hand-over was complete, and may have the only copy of persistent sessions. Then raise node.stop_timeout, or remove them with `emqx_ctl cluster leave`":
-    "请保留 {nodes} 的数据，并重新启动这些节点。它们在移交完成前已停止，可能持有持久会话的唯一副本。之后请调大 node.stop_timeout，或用 `emqx_ctl cluster leave` 移除它们",
+  "Keep the data of {nodes}, and start these nodes again. They have stopped before their hand-over was complete, and may have the only copy of persistent sessions. Then raise node.stop_timeout, or remove them with `flockmq cluster leave`":
+    "请保留 {nodes} 的数据，并重新启动这些节点。它们在移交完成前已停止，可能持有持久会话的唯一副本。之后请调大 node.stop_timeout，或用 `flockmq cluster leave` 移除它们",
   "a scale-down may have to copy {size} to one node, which takes about {needed} s, but node.stop_timeout is {limit} s":
     "缩容可能需要向一个节点复制 {size}，约需 {needed} 秒，而 node.stop_timeout 为 {limit} 秒",
-  "raise node.stop_timeout (in the Helm chart: terminationGracePeriodSeconds), or remove nodes with `emqx_ctl cluster leave`":
-    "请调大 node.stop_timeout（Helm chart 中为 terminationGracePeriodSeconds），或用 `emqx_ctl cluster leave` 移除节点",
+  "raise node.stop_timeout (in the Helm chart: terminationGracePeriodSeconds), or remove nodes with `flockmq cluster leave`":
+    "请调大 node.stop_timeout（Helm chart 中为 terminationGracePeriodSeconds），或用 `flockmq cluster leave` 移除节点",
   "This node goes on with the replicated sessions without {node} (mqtt.session_alone_after). New messages are on one disk only, and messages may come twice when the nodes meet again. Start that node or mend the network":
     "本节点在缺少 {node} 的情况下继续提供复制会话（mqtt.session_alone_after）。新消息只存于一块磁盘，节点重新连通后消息可能重复。请启动该节点或修复网络",
   "Queued messages are damaged on the disk of this node. {+fate}. Check the disk. This alarm stays until it is cleared: {command}":
@@ -452,8 +452,8 @@ export const reports = {
   "{+node} lacks the disk space or memory for a copy, {+rest}": "{+node} 没有足够的磁盘空间或内存来存放副本，{+rest}",
 
   // Links and events of the cluster.
-  "The network works again, and `emqx_ctl cluster heal` merges the two sides.":
-    "网络已恢复，可用 `emqx_ctl cluster heal` 合并两侧。",
+  "The network works again, and `flockmq cluster heal` merges the two sides.":
+    "网络已恢复，可用 `flockmq cluster heal` 合并两侧。",
   "Its cookie is another one (node.cookie).": "它的 cookie 不同（node.cookie）。",
   "TLS fails: one of the two nodes does not accept the certificate of the other.": "TLS 失败：一方不接受对方的证书。",
   "The two versions have no protocol in common.": "两个版本没有共同的协议。",
@@ -476,8 +476,8 @@ export const reports = {
   "{node} was stopped.": "{node} 已被停止。",
   "The network may be split: nothing arrives from {nodes}.": "可能发生了网络分区：收不到 {nodes} 的数据。",
   "All sides of the network split are together again.": "网络分区已全部合并。",
-  "The network works again. `emqx_ctl cluster heal` merges the sides of the split.":
-    "网络已恢复，可用 `emqx_ctl cluster heal` 合并分区。",
+  "The network works again. `flockmq cluster heal` merges the sides of the split.":
+    "网络已恢复，可用 `flockmq cluster heal` 合并分区。",
   "{own} joins the cluster of {node}.": "{own} 加入 {node} 的集群。",
   "{own} leaves its cluster.": "{own} 离开集群。",
   "{own} was removed from its cluster, says {node}.": "据 {node} 通知，{own} 已被移出集群。",
@@ -488,8 +488,8 @@ export const reports = {
   "not joined: {+why}": "未加入：{+why}",
   "its cluster is younger, so it joins this one": "它的集群较新，将由它加入本集群",
   "it does not join by itself, see the alarm discovery_needs_join": "它不会自行加入，见告警 discovery_needs_join",
-  "Discovery cannot join {joiner} and {target}, which has the older data. Run `emqx_ctl cluster join {name}` on {node}, which sets the data there aside. If they should stay apart, change the discovery source":
-    "自动发现无法合并 {joiner} 和数据较早的 {target}。请在 {node} 上执行 `emqx_ctl cluster join {name}`，它的数据会被另行保存。若它们应保持分开，请修改发现来源",
+  "Discovery cannot join {joiner} and {target}, which has the older data. Run `flockmq cluster join {name}` on {node}, which sets the data there aside. If they should stay apart, change the discovery source":
+    "自动发现无法合并 {joiner} 和数据较早的 {target}。请在 {node} 上执行 `flockmq cluster join {name}`，它的数据会被另行保存。若它们应保持分开，请修改发现来源",
   "its discovery is off, or it waits to join its own cluster": "它关闭了自动发现，或在等待加入自己的集群",
   "another cluster misses a member with the name of this node": "另一集群缺少与本节点同名的成员",
   "being joined: its cluster is the oldest": "正在加入：它的集群最早建立",
@@ -560,8 +560,8 @@ export const reports = {
   "upgrade all members, and start or force-leave the absent ones": "请升级所有成员，并启动或 force-leave 缺席的成员",
   "it has not invited this node": "对方没有邀请本节点",
   "this node has not invited it": "本节点没有邀请对方",
-  "run `emqx_ctl cluster invite {joiner}` on {member}, and connect from the address of that name":
-    "请在 {member} 上执行 `emqx_ctl cluster invite {joiner}`，并从该名字的地址连接",
+  "run `flockmq cluster invite {joiner}` on {member}, and connect from the address of that name":
+    "请在 {member} 上执行 `flockmq cluster invite {joiner}`，并从该名字的地址连接",
   "It lacks the secret of the cluster, and has not invited this node.": "它没有集群的密钥，也没有邀请本节点。",
   "it is {name}@{host}": "对方是 {name}@{host}",
   "the clocks are {n} s apart": "时钟相差 {n} 秒",
@@ -608,8 +608,8 @@ export const reports = {
   "session groups": "会话组",
   "each of the {n} nodes stores all persistent sessions, so more nodes carry no more":
     "{n} 个节点各自存储全部持久会话，因此增加节点不会提高容量",
-  "`emqx_ctl durable divide` spreads them over the nodes, and cannot be undone":
-    "`emqx_ctl durable divide` 可将会话分散到各节点，此操作不可撤销",
+  "`flockmq durable divide` spreads them over the nodes, and cannot be undone":
+    "`flockmq durable divide` 可将会话分散到各节点，此操作不可撤销",
   zones: "可用区",
   "the loss of one zone would cost the quorum: {voters} have the same node.rack":
     "失去一个可用区就会失去法定人数：{voters} 的 node.rack 相同",
@@ -625,9 +625,9 @@ export const reports = {
   "mend what is wrong above, or run the doctor over there: one direction is enough":
     "请解决上述问题，或在对方运行诊断：单向连通即可",
   "{strategy} rests until the next start, because this node left its cluster": "本节点已离开集群，{strategy} 暂停到下次启动",
-  "{strategy} is switched off by `emqx_ctl cluster discovery off`": "{strategy} 已被 `emqx_ctl cluster discovery off` 关闭",
-  "`emqx_ctl cluster discovery on`, or a join, ends that at once": "执行 `emqx_ctl cluster discovery on` 或加入集群即可立即恢复",
-  "`emqx_ctl cluster discovery on`, or a join, ends that": "执行 `emqx_ctl cluster discovery on` 或加入集群即可恢复",
+  "{strategy} is switched off by `flockmq cluster discovery off`": "{strategy} 已被 `flockmq cluster discovery off` 关闭",
+  "`flockmq cluster discovery on`, or a join, ends that at once": "执行 `flockmq cluster discovery on` 或加入集群即可立即恢复",
+  "`flockmq cluster discovery on`, or a join, ends that": "执行 `flockmq cluster discovery on` 或加入集群即可恢复",
   "{strategy}: the first round goes on": "{strategy}：第一轮发现进行中",
   "it found nobody to be in a cluster with: check what was asked, and that the names it gave are node names that answer":
     "未发现可组成集群的节点：请检查查询内容，以及返回的名称是否为有响应的节点",
@@ -708,10 +708,10 @@ export const reports = {
   "{protocol} admits everybody, although other listeners ask for a login": "其他监听器要求登录，但 {protocol} 允许任何人接入",
   "{listener} admits everybody, as a value of the cluster removes or disables {source} of the files":
     "集群的设置值删除或停用了文件中的 {source}，因此 {listener} 允许任何人接入",
-  "restore the source with `emqx_ctl conf unset {name}`, or delete it from the files too":
-    "请用 `emqx_ctl conf unset {name}` 恢复该认证源，或将其从文件中一并删除",
-  "This node has lately refused these clients, as the ACL no longer allows a subscription. Their messages wait. Add a rule that allows it, or delete the session and its messages by `emqx_ctl clients kick`: {clients}":
-    "ACL 不再允许某个订阅，本节点最近拒绝了以下客户端，其消息仍在等待。请添加允许该订阅的规则，或用 `emqx_ctl clients kick` 删除会话及其消息：{clients}",
+  "restore the source with `flockmq conf unset {name}`, or delete it from the files too":
+    "请用 `flockmq conf unset {name}` 恢复该认证源，或将其从文件中一并删除",
+  "This node has lately refused these clients, as the ACL no longer allows a subscription. Their messages wait. Add a rule that allows it, or delete the session and its messages by `flockmq clients kick`: {clients}":
+    "ACL 不再允许某个订阅，本节点最近拒绝了以下客户端，其消息仍在等待。请添加允许该订阅的规则，或用 `flockmq clients kick` 删除会话及其消息：{clients}",
   "These clients are disconnected, as the ACL denies a message that they will send again. Add a rule that allows it, or set acl_deny_action = ignore to acknowledge and drop it: {clients}":
     "ACL 拒绝了以下客户端将会重发的消息，因此它们被断开。请添加允许该消息的规则，或设置 acl_deny_action = ignore 以确认并丢弃：{clients}",
   "a tenant's device whose user is deleted or mistyped gets in without a tenant, and meets others there":
@@ -732,8 +732,8 @@ export const reports = {
   "{+rule}, for topics that begin with $": "{+rule}，针对以 $ 开头的主题",
   "The configured password of {users} is NOT IN EFFECT, as a stored one wins":
     "{users} 在配置中的密码未生效，因为已保存的密码优先",
-  "set it by `emqx_ctl users update` or `clientid update`, or remove its lines":
-    "请用 `emqx_ctl users update` 或 `clientid update` 设置密码，或删除相应的配置行",
+  "set it by `flockmq users update` or `clientid update`, or remove its lines":
+    "请用 `flockmq users update` 或 `clientid update` 设置密码，或删除相应的配置行",
   "no ACL is checked": "不检查 ACL",
   "banned clients can log in": "被禁止的客户端可以登录",
   "the ACL is open, so a client can use all topics that no rule denies ({+rule})":
@@ -764,8 +764,8 @@ export const reports = {
   "stored accounts": "已保存的账户",
   "stored text, which hides the ACL file": "已保存的文本，覆盖了 ACL 文件",
   "{key} is NOT IN EFFECT here, as {winner} wins": "{key} 在此未生效，因为 {winner} 优先",
-  "The change is NOT IN EFFECT on {names}, as {+why}. See `emqx_ctl security`":
-    "此更改在 {names} 上未生效，因为{+why}。请查看 `emqx_ctl security`",
+  "The change is NOT IN EFFECT on {names}, as {+why}. See `flockmq security`":
+    "此更改在 {names} 上未生效，因为{+why}。请查看 `flockmq security`",
   "no source of authentication has these users": "没有认证源使用这些用户",
   "the ACL is off, or other sources decide everything": "ACL 已关闭，或其他来源决定了一切",
   "enable_ban is off": "enable_ban 已关闭",

@@ -22,8 +22,8 @@ export const shared = {
   "The node could not do it. Its log says why.": "节点执行失败，原因见节点日志。",
   "It is in that state already.": "已处于该状态。",
   "No node answers there. Examine the connection to it.": "该地址没有节点响应，请诊断到它的连接。",
-  "That cluster needs an invitation. Run `emqx_ctl cluster invite` with the name of this node there.":
-    "该集群需要邀请。请在那里以本节点的名字执行 `emqx_ctl cluster invite`。",
+  "That cluster needs an invitation. Run `flockmq cluster invite` with the name of this node there.":
+    "该集群需要邀请。请在那里以本节点的名字执行 `flockmq cluster invite`。",
   "The cookies differ. Set the same node.cookie on both nodes.": "两个节点的 Cookie 不同，请设置相同的 node.cookie。",
   "It is a member of this cluster already.": "该节点已是本集群的成员。",
   "Another node answers there, or its name is taken.": "该地址响应的是另一个节点，或节点名称已被占用。",
@@ -49,8 +49,8 @@ export const shared = {
   "Set a new password": "设置新密码",
   Later: "稍后",
   "Old password": "旧密码",
-  "Forgotten? On the host of a node: emqx_ctl admins passwd {username} NEW":
-    "忘记密码？请在节点主机上执行：emqx_ctl admins passwd {username} 新密码",
+  "Forgotten? On the host of a node: flockmq admins passwd {username} NEW":
+    "忘记密码？请在节点主机上执行：flockmq admins passwd {username} 新密码",
   "8 to 64 characters, of two kinds out of letters, digits and signs.": "8 到 64 个字符，至少包含字母、数字和符号中的两种。",
   "New password of {username}": "{username} 的新密码",
   "New password": "新密码",

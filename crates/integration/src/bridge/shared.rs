@@ -28,7 +28,7 @@ use crate::source::election::POLL_INTERVAL;
 /// Maximum time that a batch or a command waits for an election and the first attempt to connect.
 const CONNECT_WAIT: Duration = Duration::from_secs(5);
 const NO_HOLDER: &str = "no node has the connection";
-const WAITS: &str = "this node waits until it has joined a cluster; `emqx_ctl bridges start` lets it connect alone";
+const WAITS: &str = "this node waits until it has joined a cluster; `flockmq bridges start` lets it connect alone";
 
 /// The connection as this node last saw it.
 #[derive(Clone, Default, PartialEq, Eq)]

@@ -13,7 +13,7 @@ const NOT_MOVED: &str = "sessions_not_moved";
 pub fn set_alarms(node: &Node, evacuation: Option<&Progress>) {
     match evacuation {
         Some(progress) => {
-            let message = "The node is evacuated, and gets no clients until `emqx_ctl rebalance stop`";
+            let message = "The node is evacuated, and gets no clients until `flockmq rebalance stop`";
             node.alarms().update(EVACUATED, json!({"state": progress.state}), message.into());
         }
         None => node.alarms().deactivate(EVACUATED),

@@ -245,7 +245,7 @@ fn alarm(id: &str, obstacle: Option<Obstacle>, cause: &str) -> (Value, String) {
     let details = json!({ "clientid": id, "cause": cause, "msgid": msgid, "topic": topic, "from_clientid": publisher, "size": size });
     // No quotes would fit each shell, and the log escapes some characters.
     let is_plain = !id.starts_with('-') && id.chars().all(|it| it.is_alphanumeric() || "-_.:@/$ ".contains(it));
-    let command = format!("emqx_ctl queues remove '{}' {msgid}", if is_plain { id } else { "CLIENTID" });
+    let command = format!("flockmq queues remove '{}' {msgid}", if is_plain { id } else { "CLIENTID" });
     let message = match cause {
         "window" => format!(
             "{id} gets no further messages, as it acknowledges none. The oldest is for {topic}, from {publisher}. `{command}` removes it"

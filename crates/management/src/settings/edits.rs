@@ -67,7 +67,7 @@ impl EditRequest {
         let refused = self.set.iter().filter(|(key, value)| {
             file_path_in_value(key, value).is_some_and(|path| !is_allowed(key, value, Path::new(path)))
         });
-        let why = "the HTTP API takes only certificates and keys in etc/certs, and paths that are in use. `emqx_ctl conf set` takes any path";
+        let why = "the HTTP API takes only certificates and keys in etc/certs, and paths that are in use. `flockmq conf set` takes any path";
         collect_faults(refused.map(|(key, _)| (key, Err(format!("{key}: {why}")))))
     }
 

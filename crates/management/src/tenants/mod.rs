@@ -55,7 +55,7 @@ impl Tombstone {
         let (node, _) = absent.find(|(node, since)| lifetime.contains(since) && !self.nodes.contains(node))?;
         Some(format!(
             "{node} has missed the deletion of the tenant {name}, and may return with its data. Wait for that node, or run \
-             `emqx_ctl cluster force-leave {node}`"
+             `flockmq cluster force-leave {node}`"
         ))
     }
 

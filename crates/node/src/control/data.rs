@@ -170,7 +170,7 @@ impl NodeData {
             crate::replica::back_up(&self.dir, dir)?;
             self.delayed.back_up(&dir.join("delayed.messages"))?;
             write_atomically(&dir.join(SET_ASIDE_RECORDS), &self.access.snapshot().encode())?;
-            let command = format!("emqx_ctl data import {}", dir.display());
+            let command = format!("flockmq data import {}", dir.display());
             tracing::warn!(
                 command,
                 "this command brings back the users, ACL, bans, rules and retained messages of this node"

@@ -31,7 +31,7 @@ impl discovery::Node for DiscoveryAdapter {
     fn report_needed_join(&self, join: Option<(&NodeName, &NodeName)>) {
         let Some((joiner, target)) = join else { return self.control.deactivate_alarm(NEEDS_JOIN) };
         let message = format!(
-            "Discovery cannot join {joiner} and {target}, which has the older data. Run `emqx_ctl cluster join {target}` \
+            "Discovery cannot join {joiner} and {target}, which has the older data. Run `flockmq cluster join {target}` \
              on {joiner}, which sets the data there aside. If they should stay apart, change the discovery source"
         );
         self.control.update_alarm(NEEDS_JOIN, json!({ "joiner": joiner.as_str(), "target": target.as_str() }), message);

@@ -99,14 +99,14 @@ fn log_cluster_event(event: &Event) {
             tracing::warn!(nodes, "members are silent: their hosts are down, or the network is split");
         }
         Event::Healed { together: false } => tracing::warn!(
-            "the other side of the partition can be reached again; cluster.autoheal is off: `emqx_ctl cluster heal` merges the two sides"
+            "the other side of the partition can be reached again; cluster.autoheal is off: `flockmq cluster heal` merges the two sides"
         ),
         Event::Unreachable {
             name,
             cause: cause @ (Cause::BadCookie | Cause::BadCertificate | Cause::IncompatibleVersion),
         } => tracing::warn!(
             node = %name, %cause,
-            "a member and this node refuse each other until an operator corrects the fault: see `emqx_ctl cluster doctor`"
+            "a member and this node refuse each other until an operator corrects the fault: see `flockmq cluster doctor`"
         ),
         Event::Unreachable { name, cause } => {
             tracing::info!(node = %name, %cause, "a member cannot be reached");
@@ -134,7 +134,7 @@ fn log_cluster_event(event: &Event) {
         Event::RejectedBy(name) => tracing::warn!(
             node = %name,
             "a node ends every connection of this one at once: does another process run as this node, with a copy of its data \
-             directory? `emqx_ctl cluster doctor {name}` says more"
+             directory? `flockmq cluster doctor {name}` says more"
         ),
         Event::Healed { together: true } | Event::Quiet(_) | Event::Identity => {}
     }

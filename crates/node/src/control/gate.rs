@@ -78,7 +78,7 @@ pub(super) fn log_refusal(name: &NodeName, from: Option<IpAddr>) {
         let from = from.map(tracing::field::display);
         tracing::warn!(
             from,
-            "{name} was refused, as it is not invited. To let it join: `emqx_ctl cluster invite {name}`"
+            "{name} was refused, as it is not invited. To let it join: `flockmq cluster invite {name}`"
         );
     }
 }

@@ -25,7 +25,7 @@ impl Control {
         };
         let names: Vec<String> = unreached.iter().map(NodeName::to_string).collect();
         let message = format!(
-            "Messages for {first} wait: neither this node nor that one can connect to the other. `emqx_ctl cluster doctor {first}` says why"
+            "Messages for {first} wait: neither this node nor that one can connect to the other. `flockmq cluster doctor {first}` says why"
         );
         self.alarms.activate(ALARM, serde_json::json!({ "nodes": names }), message);
     }
@@ -40,7 +40,7 @@ impl Control {
         };
         if ms >= LAG_MS {
             let message = format!(
-                "Messages for {name} wait for {} s: that node or the network is too slow. `emqx_ctl cluster doctor {name}` says more",
+                "Messages for {name} wait for {} s: that node or the network is too slow. `flockmq cluster doctor {name}` says more",
                 ms / 1_000
             );
             let details = serde_json::json!({ "node": name.to_string(), "milliseconds": ms });

@@ -74,7 +74,7 @@ impl MemberAlarms {
     fn report_down(&mut self, id: NodeId, name: &NodeName, reason: &str, alarms: &mut Alarms) {
         self.absent.insert(id, name.clone());
         let message = format!(
-            "{name} is down: {reason}. Start it, or run `emqx_ctl cluster force-leave {name}` if it is gone for good"
+            "{name} is down: {reason}. Start it, or run `flockmq cluster force-leave {name}` if it is gone for good"
         );
         alarms.activate(&format!("node_down/{name}"), json!({ "node": name.as_str() }), message);
     }
@@ -93,8 +93,8 @@ impl MemberAlarms {
         let own = node.identity().name;
         let message = format!(
             "This node refuses clients: the cluster of {member} misses a member named {own}, and this node does not have its \
-             data. Run `emqx_ctl cluster join {member}` here. If this node is meant to stay alone, run `emqx_ctl cluster \
-             force-leave {own}` on {member}, or `emqx_ctl cluster leave` here"
+             data. Run `flockmq cluster join {member}` here. If this node is meant to stay alone, run `flockmq cluster \
+             force-leave {own}` on {member}, or `flockmq cluster leave` here"
         );
         alarms.activate(NOT_JOINED, json!({ "node": member.as_str() }), message);
     }
@@ -126,8 +126,8 @@ pub(super) fn report_damaged_state_file(saved: &SavedState, alarms: &mut Alarms)
         SavedState::Lost => {
             let message = format!(
                 "cluster.state in the data directory is damaged and has no readable copy. This node runs alone, with its data and \
-                 a new identity. If it was a member of a cluster, run `emqx_ctl cluster join` with the name of another member; \
-                 otherwise `emqx_ctl alarms deactivate {STATE_DAMAGED}`"
+                 a new identity. If it was a member of a cluster, run `flockmq cluster join` with the name of another member; \
+                 otherwise `flockmq alarms deactivate {STATE_DAMAGED}`"
             );
             alarms.activate(STATE_DAMAGED, json!({ "restored": false }), message);
         }

@@ -42,7 +42,7 @@ fn disconnection_reason(link: &MemberLink) -> Option<&'static str> {
         return None;
     }
     if link.is_apart {
-        return Some("The network works again, and `emqx_ctl cluster heal` merges the two sides.");
+        return Some("The network works again, and `flockmq cluster heal` merges the two sides.");
     }
     Some(match (link.failure, link.down) {
         (Some(Cause::BadCookie), _) => "Its cookie is another one (node.cookie).",

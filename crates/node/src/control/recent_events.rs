@@ -51,7 +51,7 @@ impl RecentEvents {
                 (own, "healed", "All sides of the network split are together again.".to_owned())
             }
             Event::Healed { together: false } => {
-                let text = "The network works again. `emqx_ctl cluster heal` merges the sides of the split.";
+                let text = "The network works again. `flockmq cluster heal` merges the sides of the split.";
                 (own, "split", text.to_owned())
             }
             _ => return,

@@ -38,7 +38,7 @@ const LOOK_MS: u64 = 250;
 const LASTING_MS: u64 = 1_000;
 const REFUSED: &str = "This node refuses persistent sessions and messages for them";
 const FIRST_COPIES: &str = "This new node is getting its replicas of the session groups that lack a copy. Stop no other node until \
-                            it is ready. `emqx_ctl durable status` shows the progress";
+                            it is ready. `flockmq durable status` shows the progress";
 
 #[derive(Default)]
 pub struct ReplicaAlarmState {
@@ -205,8 +205,8 @@ impl ReplicaHost {
         let unrouted: Vec<u8> = unrouted.map(|(group, _)| group.index() as u8).collect();
         if reports().any(|report| report.is_held_back) {
             let message = "This node refuses persistent sessions and all messages of QoS 1 and 2: it has no data or no list of members, and its cluster may be \
-                           out of reach. `emqx_ctl cluster discovery` shows who is silent. If this is a new cluster, start \
-                           these nodes or run `emqx_ctl durable found`";
+                           out of reach. `flockmq cluster discovery` shows who is silent. If this is a new cluster, start \
+                           these nodes or run `flockmq durable found`";
             return vec![(NOT_FOUNDED, message.to_owned())];
         }
         let shortage = reports().find_map(|report| report.shortage).map_or((DISK_FULL, None), |shortage| {
@@ -267,10 +267,10 @@ impl ReplicaHost {
             _ => "",
         };
         Some(match &*status.unheard {
-            [] => format!("{REFUSED}: the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck"),
+            [] => format!("{REFUSED}: the nodes find no leader. `flockmq durable status` shows whose disk is stuck"),
             unheard => format!(
                 "{REFUSED}: it has no quorum without {}. Keep their data. Start these nodes or mend the network. If they are lost for good, \
-                 `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had{hint}",
+                 `flockmq cluster force-leave` lets the others go on without the messages that only they had{hint}",
                 unheard.join(", ")
             ),
         })
@@ -307,7 +307,7 @@ impl ReplicaHost {
                 let message = format!(
                     "The other nodes went on without messages that this node has; one of them has started on an old copy of its disk. \
                      This node adds its queues to theirs, so messages may come twice and out of order, also with QoS 2. Changes of \
-                     subscriptions may be lost. This alarm stays until it is cleared: emqx_ctl \
+                     subscriptions may be lost. This alarm stays until it is cleared: flockmq \
                      alarms deactivate {DIVERGED}"
                 );
                 control.activate_alarm(DIVERGED, json!({}), of_group(message));
@@ -337,7 +337,7 @@ impl ReplicaHost {
                 };
                 let message = format!(
                     "Queued messages are damaged on the disk of this node. {fate}. Check the disk. This alarm stays until it is \
-                     cleared: emqx_ctl alarms deactivate {DAMAGED}"
+                     cleared: flockmq alarms deactivate {DAMAGED}"
                 );
                 control.update_alarm(DAMAGED, json!({}), message);
             }
@@ -351,7 +351,7 @@ impl ReplicaHost {
                 let message = format!(
                     "The copies of the sessions on {} are removed, damaged or restored from a backup, and the others were no quorum. The cluster goes on with \
                      the longest copy that is left. Messages and subscriptions that only the former had are lost. This alarm stays \
-                     until it is cleared: emqx_ctl alarms deactivate {RECOVERED}",
+                     until it is cleared: flockmq alarms deactivate {RECOVERED}",
                     gone.join(", ")
                 );
                 control.activate_alarm(RECOVERED, json!({ "gone": gone }), message);
@@ -419,7 +419,7 @@ fn data_needed_message(view: &ClusterView, all: &[(SessionGroup, ReplicaMetrics)
     (!names.is_empty()).then(|| {
         format!(
             "Keep the data of {}, and start these nodes again. They have stopped before their hand-over was complete, \
-             and may have the only copy of persistent sessions. Then raise node.stop_timeout, or remove them with `emqx_ctl cluster leave`",
+             and may have the only copy of persistent sessions. Then raise node.stop_timeout, or remove them with `flockmq cluster leave`",
             names.join(", ")
         )
     })
@@ -451,7 +451,7 @@ fn no_local_replica_message(status: &ReplicaStatus) -> Option<String> {
         ReplicaStatus { is_waiting: true, has_quorum: true, .. } => "its copy is catching up",
         _ => return None,
     };
-    Some(format!("{REFUSED}: {why}. `emqx_ctl durable status` shows the progress"))
+    Some(format!("{REFUSED}: {why}. `flockmq durable status` shows the progress"))
 }
 
 fn missing_replica_message(status: &ReplicaStatus) -> Option<String> {

@@ -55,7 +55,7 @@ fn unanswered_acl_alarm(FailingDefaultAcl { back_end, line, error }: FailingDefa
     let (key, origin) = (line.key, line.origin.to_string());
     let message = format!(
         "{key} has its shipped value and was never answered ({error}), so the other sources decide about rights. If {back_end} is \
-         for logins only, remove that setting ({origin}) and run `emqx_ctl plugins reload emqx_auth_{back_end}`"
+         for logins only, remove that setting ({origin}) and run `flockmq plugins reload emqx_auth_{back_end}`"
     );
     let details = json!({ "back_end": back_end, "setting": key, "origin": origin, "error": error });
     (format!("shipped_acl_unanswered/{back_end}"), details, message)

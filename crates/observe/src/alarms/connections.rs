@@ -50,7 +50,7 @@ fn check_cut_off(named: &mut [Vec<String>; 2], node: &Node) {
     let [sessions, messages] = found.each_ref().map(|clients| clients.join(", "));
     let of_sessions = format!(
         "This node has lately refused these clients, as the ACL no longer allows a subscription. Their messages wait. \
-         Add a rule that allows it, or delete the session and its messages by `emqx_ctl clients kick`: {sessions}"
+         Add a rule that allows it, or delete the session and its messages by `flockmq clients kick`: {sessions}"
     );
     let of_messages = format!(
         "These clients are disconnected, as the ACL denies a message that they will send again. \

@@ -41,7 +41,7 @@ pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, alarms: AlarmHan
             let message = format!(
                 "The disk has failed to store records ({error}). They are written again until it takes them; a power cut before that \
                  loses them. Look for errors of the disk (dmesg, smartctl) and replace it if there are any. This alarm stays until it is \
-                 cleared: emqx_ctl alarms deactivate disk_sync_failed"
+                 cleared: flockmq alarms deactivate disk_sync_failed"
             );
             alarms.activate("disk_sync_failed", json!({ "error": error }), message);
         }

@@ -177,7 +177,7 @@ fn a_listener_that_a_removed_authenticator_leaves_open_raises_an_alarm() {
     api.delete("authentication/jwt").expect(204);
     api.delete(USERS).expect(204);
     node.stop();
-    node.emqx(&["check_conf"]).has("emqx_ctl conf unset auth.source.built_in");
+    node.emqx(&["check_conf"]).has("flockmq conf unset auth.source.built_in");
     node.start();
     let api = Api::admin(&node);
     until("the alarm is back", || has_alarm(&api));

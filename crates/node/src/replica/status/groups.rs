@@ -75,11 +75,11 @@ pub(super) fn no_quorum_message(status: &ReplicaStatus) -> Option<String> {
     }
     let cause = match sorted_names(lacking().flat_map(|group| &group.unheard)).join(", ") {
         nobody if nobody.is_empty() => {
-            "the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck".to_owned()
+            "the nodes find no leader. `flockmq durable status` shows whose disk is stuck".to_owned()
         }
         unheard => format!(
             "it has no quorum without {unheard}. Keep their data. Start these nodes or mend the network. If they are lost for good, \
-             `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had"
+             `flockmq cluster force-leave` lets the others go on without the messages that only they had"
         ),
     };
     let groups = numbers(lacking().map(|group| group.group));
@@ -153,7 +153,7 @@ impl RecoveredGroups {
             fates.map(|(groups, fate)| format!("The session groups {} {fate}", numbers(groups.iter().copied())));
         let message = format!(
             "Copies of the sessions are removed, damaged or restored from a backup, and the others were no quorum. {}. Other nodes \
-             may name further groups. This alarm stays until it is cleared: emqx_ctl alarms deactivate {RECOVERED}",
+             may name further groups. This alarm stays until it is cleared: flockmq alarms deactivate {RECOVERED}",
             fates.collect::<Vec<_>>().join(". ")
         );
         (json!({ "gone": self.gone, "groups": self.continued, "empty_groups": self.emptied }), message)
