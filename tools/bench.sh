@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs the same loads on FlockMQ, on Debian's mosquitto and, if it is installed, on FlashMQ, in turn on this host. Arguments are
 # passed to `emqx_bench compare`. ONLY=durable runs `emqx_bench durable` instead, also with NATS if it is installed. ONLY=shipped, ONLY=rules,
-# ONLY=gateways, ONLY=tenants, ONLY=views, ONLY=streams and ONLY=sinks run the commands of these names, which a full run includes. ONLY=operations runs that command, which it does not.
+# ONLY=gateways, ONLY=tenants, ONLY=views, ONLY=streams and ONLY=sinks run the commands of these names, which a full run includes. It does not include ONLY=operations
+# and ONLY=entries (tools/bench_entries.py).
 # ONLY=compare runs all loads and nothing else, and ONLY=NAME,… some loads. ROUNDS=n repeats each. EMQX44=DIR adds an installation of EMQ X 4.4.
 #
 # BUILD=release measures the release instead of the quicker profile `measure`. ONLY=build ends when the programs are built.
@@ -31,6 +32,9 @@ if [[ ${ONLY:-} == durable ]]; then
 	done
 	exec "$bench" durable --ours "$ours" "${peers[@]}" ${PARTS:+--parts "$PARTS"} \
 		${AGAINST:+--against "$AGAINST"} ${ROUNDS:+--rounds "$ROUNDS"} ${BACKLOG_MB:+--backlog "$BACKLOG_MB"} "$@"
+fi
+if [[ ${ONLY:-} == entries ]]; then
+	exec unshare --map-root-user --net sh -c 'ip link set lo up && exec tools/bench_entries.py "$@"' sh "$ours" "$@"
 fi
 if [[ ${ONLY:-} == operations ]]; then
 	[[ ${PARTS:-upgrade-earlier} != *upgrade-earlier* ]] || AGAINST=${AGAINST:-$(tools/released.sh --optimised)}
