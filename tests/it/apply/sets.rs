@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use super::{started, user_names};
+use crate::http_api::{API, send};
 use crate::node::{CommandOutput, Node, until};
 
 const SETTING: &str = "settings: {zone.external.max_inflight: 64}\n";
@@ -88,6 +89,19 @@ fn another_directory_of_the_same_name_removes_nothing_unasked() {
     let file = node.root.join("data/backup").join(export["filename"].as_str().unwrap());
     new.flockmq(&["data", "import", file.to_str().unwrap()]).ok();
     prune(&new, node.root.join("one/mqtt").to_str().unwrap()).has("two/mqtt").fails();
+}
+
+#[test]
+fn a_directory_prunes_a_set_without_a_stored_source_only_with_consent() {
+    let node = started();
+    let posted = ["a", "b", "c"].map(|name| serde_json::json!({"username": name, "password": "pw"}));
+    let body = serde_json::json!({"name": "site", "manifest": {"users": posted}}).to_string();
+    assert_eq!(send(&node, API, "admin:public", "POST /api/v4/manifest/apply", &body).json()["code"], 0);
+    write(&node, "site/users.yaml", "users: [{username: a}, {username: b}]");
+    prune(&node, "site").has("--yes").fails();
+    node.flockmq(&["apply", "site", "--prune", "--yes"]).has("- users      c").ok();
+    write(&node, "site/users.yaml", "users: [{username: a}]");
+    prune(&node, "site").has("- users      b").ok();
 }
 
 #[test]

@@ -46,7 +46,7 @@ impl Source {
         let may_move = (self.is_named || is_copy) && !looks_foreign;
         match earlier {
             _ if dropped == 0 => None,
-            [] => (looks_foreign || self.may_be_part).then(Source::unknown),
+            [] => (looks_foreign || self.may_be_part || !self.is_file).then(Source::unknown),
             [old] if self.may_be_part && self.files < old.files => Some(old.clone()),
             [old] if may_move && self.files >= old.files && !old.contains(self) => None,
             _ => earlier.iter().find(|old| !self.contains(old)).cloned(),
