@@ -94,7 +94,7 @@ def main() -> None:
         os.chdir(directory)
         for part in ["bin", "etc"]:
             shutil.copytree(installation / part, part, symlinks=True)
-        settings = {"EMQX_LOG__LEVEL": "warning", "EMQX_AUTH__MNESIA__PASSWORD_HASH": "sha256"}
+        settings = {"EMQX_LOG__LEVEL": "warning", "EMQX_AUTH__MNESIA__NEW_PASSWORDS": "sha256"}
         with open("console", "w") as console:
             node = subprocess.Popen(["bin/emqx", "foreground"], env=os.environ | settings, stdout=console, stderr=console)
         try:

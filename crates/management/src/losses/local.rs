@@ -220,4 +220,3 @@ impl Expiring {
 pub fn is_only_here(options: &QueueOptions) -> bool {
     !matches!(options.storage, Storage::Replicated | Storage::Transient)
 }
-
