@@ -60,7 +60,7 @@ pub(crate) struct ApiClient {
     remote: Option<(Runtime, remote::Connection)>,
     /// The members that did not contribute to one of the answers so far, because they are down or did not answer.
     pub silent: BTreeSet<String>,
-    /// The warnings from the answers. Those of a change count also if it has failed.
+    /// The warnings from the answers, also from the answer to a failed change.
     pub warnings: Vec<String>,
     /// The tenant inside which all requests act.
     pub tenant: Option<String>,
