@@ -75,7 +75,7 @@ pub fn age(text: &str) -> Result<Duration, String> {
 pub fn size(text: &str) -> Result<u64, String> {
     let (number, unit) = split_while(text.trim(), is_of_number);
     let power = match unit.trim_start().to_ascii_lowercase().as_bytes() {
-        b"" | b"b" | b"byte" | b"bytes" => Some(0).filter(|_| !number.contains('.')),
+        b"" | b"b" | b"byte" | b"bytes" => (!number.contains('.')).then_some(0),
         [prefix] | [prefix, b'b' | b'i'] | [prefix, b'i', b'b'] => {
             b"kmgtp".iter().position(|it| it == prefix).map(|at| at + 1)
         }
