@@ -140,6 +140,17 @@ fn exports_of_older_releases_and_of_editors_are_read() {
 }
 
 #[test]
+fn a_ban_that_has_ended_since_its_export_lifts_no_later_one() {
+    let node = &crate::node::cluster(1)[0];
+    node.ctl(&["banned", "add", "clientid", "thief"]).ok();
+    let ban = json!({"who": {"clientid": "thief"}, "by": "user", "reason": "", "at": 1600000000, "until": 1600000003});
+    let file = node.root.join("old.json");
+    fs::write(&file, json!({"version": "4.4", "blacklist": [ban]}).to_string()).unwrap();
+    node.ctl(&["data", "import", file.to_str().unwrap()]).ok();
+    assert_eq!(node.connect("thief").refused(), 0x8A);
+}
+
+#[test]
 fn backups_are_made_on_a_schedule_and_only_they_are_deleted() {
     let mut node = Node::new();
     node.set("backup.interval", "1d");

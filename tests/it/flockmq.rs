@@ -133,3 +133,12 @@ fn a_strict_refusal_has_an_error_status() {
         assert!(lenient.status == 200 && !lenient.head.contains("preference-applied"), "{request}: {}", lenient.head);
     }
 }
+
+#[test]
+fn a_password_with_hyphens_is_taken_unless_it_is_near_an_option() {
+    let node = &crate::node::cluster(1)[0];
+    node.flockmq(&["users", "add", "ann", "--7fQ-x1zKw"]).ok();
+    node.flockmq(&["users", "add", "bob", "--", "--generat"]).ok();
+    node.connect("a").login("ann", "--7fQ-x1zKw").open();
+    node.connect("b").login("bob", "--generat").open();
+}

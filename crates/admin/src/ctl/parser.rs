@@ -121,7 +121,7 @@ impl Parser {
                     given[name] = true.into();
                 }
             } else if let Some(mut values) = matches.get_many::<Value>(name) {
-                self.refuse_options_as_values(&matches, name, line)?;
+                self.refuse_options_as_values(row, &matches, name, line)?;
                 let is_list = row.pattern().any(|word| word == Word::Repeated(name));
                 given[name] =
                     if is_list { values.cloned().collect() } else { values.next().cloned().unwrap_or_default() };
@@ -130,8 +130,14 @@ impl Parser {
         Ok(given)
     }
 
-    /// A value may begin with a hyphen. But the option of any command must not become a password or a name, except after `--`.
-    fn refuse_options_as_values(&self, matches: &ArgMatches, name: &str, line: &[String]) -> Result<(), String> {
+    /// A value may begin with a hyphen. But an option, also a mistyped one, must not become a password or a name, except after `--`.
+    fn refuse_options_as_values(
+        &self,
+        row: &Command,
+        matches: &ArgMatches,
+        name: &str,
+        line: &[String],
+    ) -> Result<(), String> {
         let is_option = |word: &str| match word.split('=').next().and_then(|word| word.strip_prefix("--")) {
             Some(long) => {
                 let own = self.rows.iter().flat_map(|row| row.free_options().chain(row.required_flags()));
@@ -141,11 +147,30 @@ impl Parser {
         };
         let (words, escaped) = line.split_at(line.iter().position(|word| word == "--").unwrap_or(line.len()));
         let is_value = |word: &str| matches.get_raw(name).into_iter().flatten().any(|value| value == word);
-        match words.iter().find(|word| is_value(word) && is_option(word) && !escaped.contains(word)) {
-            None => Ok(()),
-            Some(_) if name.starts_with(char::is_lowercase) => Err(format!("--{name} needs a value")),
-            Some(word) => Err(format!("{} does not fit here", word.split('=').next().unwrap_or_default())),
+        for word in words.iter().filter(|word| is_value(word) && !escaped.contains(word)) {
+            let typed = word.split('=').next().unwrap_or_default();
+            if is_option(word) && name.starts_with(char::is_lowercase) {
+                return Err(format!("--{name} needs a value"));
+            } else if is_option(word) {
+                return Err(format!("{typed} does not fit here"));
+            } else if let Some(meant) =
+                self.mistyped_option(row, typed).filter(|_| !name.starts_with(char::is_lowercase))
+            {
+                return Err(format!(
+                    "there is no option {typed}; the nearest is {meant}. Write `--` before such a value"
+                ));
+            }
         }
+        Ok(())
+    }
+
+    /// Returns the option of the row's group that a word is near to.
+    fn mistyped_option(&self, row: &Command, word: &str) -> Option<String> {
+        word.strip_prefix("--")?;
+        let own = self.group(row.group()).flat_map(|row| row.free_options().chain(row.required_flags()));
+        let all = own.chain(self.shared_options(row)).chain(self.general_options().iter().copied());
+        let longs = Vec::from_iter(all.map(|it| format!("--{}", it.name)));
+        config::nearest_word(word, longs.iter().map(String::as_str)).map(str::to_owned)
     }
 
     /// Explains at which word a line stops matching any row. Quotes no argument, because it may be a password.

@@ -84,6 +84,8 @@ impl Entries {
         let Entries { records, bans, acl, users, .. } = self;
         records.iter().chain(&*acl).for_each(|record| done.count(record.kind, 1));
         done.count("bans", bans.len());
+        // Writing a ban that has ended would remove a later one of its name.
+        bans.retain(|it| it.ban.is_active(bans::now_secs()));
         let records = records.drain(..).map(|it| (it.key, Some(it.value))).collect();
         wait(node, records::write_many(node, records))?;
         wait(node, bans::write(node, &Namespace::PLATFORM, std::mem::take(bans), Policy::Replace))?;

@@ -5,6 +5,24 @@ use serde_json::json;
 use super::{ANSWERS, DONE, Harness};
 
 #[test]
+fn a_mistyped_option_is_no_password_or_name() {
+    let harness = Harness::canned(ANSWERS);
+    for (line, meant) in [
+        ("users add bob --generat", "--generate"),
+        ("users add bob --platfrom", "--platform"),
+        ("mgmt insert ci --rol=viewer", "--role"),
+        ("retainer clean --yse", "--yes"),
+    ] {
+        for (status, out, err) in [harness.flockmq(line), harness.run(line)] {
+            assert!(
+                status != 0 && format!("{out}{err}").contains(&format!("the nearest is {meant}")),
+                "{line}: {out}{err}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_failure_prints_its_report_before_the_error() {
     let harness = Harness::canned(ANSWERS);
     for (line, finding, error) in [
