@@ -151,6 +151,19 @@ fn a_ban_that_has_ended_since_its_export_lifts_no_later_one() {
 }
 
 #[test]
+fn a_ban_in_milliseconds_has_one_end() {
+    let node = &crate::node::cluster(1)[0];
+    for (who, given, stored) in
+        [("a", 4_000_000_000_000_u64, 4_000_000_000_u64), ("b", 1_600_000_000_000, 1_600_000_000_000)]
+    {
+        let ban = json!({"as": "clientid", "who": who, "until": given});
+        assert_eq!(crate::tenants::platform(node, "POST /api/v4/banned", &ban.to_string())["code"], 0);
+        let listed = node.json(&["banned", "list"]);
+        assert!(listed.as_array().unwrap().iter().any(|it| it["who"] == who && it["until"] == stored), "{listed}");
+    }
+}
+
+#[test]
 fn backups_are_made_on_a_schedule_and_only_they_are_deleted() {
     let mut node = Node::new();
     node.set("backup.interval", "1d");

@@ -73,6 +73,12 @@ async fn ban(admin: &Admin, request: Request) -> Result<Answer> {
     if request.needs_emqx4_format() && !names_end {
         ban.until = Some(named.ban.at + 300);
     }
+    // Other ways in read such a number as milliseconds, and so do the tables. A time that would then be past stays as it is.
+    if let Some(millis @ 1_000_000_000_000..10_000_000_000_000) = ban.until
+        && millis / 1_000 > named.ban.at
+    {
+        ban.until = Some(millis / 1_000);
+    }
     (named.ban.at, named.ban.until) = (*ban.at.get_or_insert(named.ban.at), ban.until);
     bans::add(admin, &request.namespace, named, Policy::Replace, request.consent()).await?;
     if request.needs_emqx4_format() { Answer::data(&ban) } else { Answer::ok() }

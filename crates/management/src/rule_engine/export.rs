@@ -44,7 +44,8 @@ pub fn read_rule(row: &Value) -> Result<Rule, String> {
     let created_at = lenient::time(&row["created_at"]).unwrap_or(0);
     fields.apply_to_rule(Rule {
         id: fields.text("id")?.unwrap_or_default(),
-        enabled: true,
+        // EMQX 5 spells it so. `enabled` wins.
+        enabled: row["enable"] != false,
         created_at,
         annotations: row["annotations"].as_object().cloned().unwrap_or_default(),
         ..Rule::default()

@@ -78,3 +78,11 @@ fn a_broken_text_names_its_place() {
         assert!(Declaration::parse(text).err().unwrap().contains(cause), "{text}");
     }
 }
+
+#[test]
+fn a_rule_is_switched_off_in_both_spellings() {
+    for (field, is_enabled) in [("enable", false), ("enabled", false), ("enable", true)] {
+        let text = json!({"rules": [{"id": "r", "rawsql": "SELECT * FROM t", "actions": [], field: is_enabled}]});
+        assert_eq!(Declaration::parse(&text.to_string()).unwrap().definitions.rules[0].enabled, is_enabled);
+    }
+}
