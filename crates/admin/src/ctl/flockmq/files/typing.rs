@@ -206,7 +206,9 @@ impl Reader {
 
     /// Returns the key and the value of a setting.
     pub fn read_setting<'a>(&mut self, key: &'a str, line: u32, node: &Node) -> (&'a str, Value) {
-        if let Some((key, source)) = split_source(key).filter(|(name, _)| !exists(key) && exists(name)) {
+        // Any name is valid for a header, also one with such an ending.
+        let has_source = !exists(key) || key.contains(".headers.");
+        if let Some((key, source)) = split_source(key).filter(|(name, _)| has_source && exists(name)) {
             let secret = self.read_secret(source, line, node, Shape::Secret(&|text| secrets::check_setting(key, text)));
             return (key, self.conceal(secret));
         }
