@@ -136,6 +136,35 @@ fn a_topic_that_goes_both_ways_arrives_once_on_each_side() {
 }
 
 #[test]
+fn an_answer_reaches_its_requester_behind_a_prefix_and_a_shared_one() {
+    let mut node = new_node();
+    let _broker = mosquitto(&node, "");
+    node.start();
+    let entry = |id: u8, direction: &str, local: &str, remote: &str| {
+        let fields = [("filter", "#"), ("direction", direction), ("local_prefix", local), ("remote_prefix", remote)];
+        fields.map(|(field, value)| format!("; topic.{id}.{field} = {value}")).concat()
+    };
+    let entries = entry(1, "both", "local/", "plant/7/") + &entry(2, "in", "orders/", "$share/plant/site/7/");
+    reload(&node, &lines("b", node.port(6), &format!("proto_ver = mqttv5{entries}")));
+    let prefixes = ["local", "plant/7"];
+    let mut sides = [node.connect("here").open(), far(&node, "there").open()];
+    for (asks, answers) in [(0, 1), (1, 0)] {
+        let [request, reply] = ["request", "reply"].map(|name| prefixes.map(|it| format!("{it}/{name}/{asks}")));
+        sides[asks].subscribe(&reply[asks], 1);
+        sides[answers].subscribe(&request[answers], 1);
+        for (named, seen) in [("elsewhere", "elsewhere"), (&reply[asks], &reply[answers])] {
+            sides[asks].publish_with(&request[asks], "?", 1, false, vec![(prop::RESPONSE_TOPIC, prop::text(named))]);
+            assert_eq!(next(&mut sides[answers]).prop(prop::RESPONSE_TOPIC), Some(&prop::text(seen)[..]));
+        }
+        sides[answers].publish(&reply[answers], "!", 1);
+        assert_eq!(next(&mut sides[asks]).line(), format!("{} !", reply[asks]));
+    }
+    sides[0].subscribe("orders/#", 1);
+    sides[1].publish("site/7/valve", "open", 1);
+    assert_eq!(next(&mut sides[0]).line(), "orders/valve open");
+}
+
+#[test]
 fn a_cluster_makes_no_loop_with_one_bridge_shared_bridges_or_a_rule() {
     let (mut first, mut second) = (new_node(), new_node());
     let (_broker, port) = (mosquitto(&first, ""), first.port(6));

@@ -57,6 +57,7 @@ pub(super) struct RecordBuilder {
     broker: u64,
     mountpoint: Mountpoint,
     topics: TopicMap,
+    incoming_topics: TopicMap,
     /// 1 with `at_least_once`, as only an acknowledgement shows that the remote broker has a message.
     qos_min: QoS,
 }
@@ -68,6 +69,7 @@ impl RecordBuilder {
             broker: setup.broker,
             mountpoint: setup.forward_mountpoint.clone(),
             topics: setup.outgoing_topics.clone(),
+            incoming_topics: setup.incoming_topics.clone(),
             qos_min: if setup.queue.storage.is_durable() { QoS::AtLeastOnce } else { QoS::AtMostOnce },
         }
     }
@@ -84,7 +86,9 @@ impl RecordBuilder {
         // Records are ordered per publisher. So a denied message delays only the messages of its own publisher, and only
         // that publisher is refused at the dead letter limit.
         let key = order_key(message.publisher_id());
-        let sent = MessageRef { topic, qos: qos.max(self.qos_min).min(qos_max), ..*message };
+        let mut buffer = Vec::new();
+        let properties = self.incoming_topics.request_properties(message, topic, &mut buffer);
+        let sent = MessageRef { topic, properties, qos: qos.max(self.qos_min).min(qos_max), ..*message };
         Some((to_record(&sent, key, now), qos))
     }
 }

@@ -85,7 +85,7 @@ impl BridgeConnection {
             )
             .with_own_echoes(own_echoes.clone())
             .with_version(setup.options.version)
-            .with_topics(setup.incoming_topics.clone()),
+            .with_topics(setup.incoming_topics.clone(), setup.outgoing_topics.clone()),
         );
         receiver.set_outgoing(OutgoingTopics::new(setup));
         let client = Arc::new(Client::new(setup.server.clone(), setup.options.clone(), Some(receiver.clone())));

@@ -35,6 +35,7 @@ pub(crate) struct BridgeReceiver {
     broker: u64,
     mountpoint: Mountpoint,
     topics: TopicMap,
+    outgoing_topics: TopicMap,
     outgoing: Mutex<Option<OutgoingTopics>>,
     node: Arc<Node>,
     publisher: Publisher,
@@ -59,6 +60,7 @@ impl BridgeReceiver {
             broker,
             mountpoint: mountpoint.clone(),
             topics: TopicMap::default(),
+            outgoing_topics: TopicMap::default(),
             outgoing: Mutex::default(),
             node: node.clone(),
             publisher: node.publisher(),
@@ -78,8 +80,8 @@ impl BridgeReceiver {
         self
     }
 
-    pub(super) fn with_topics(self, topics: TopicMap) -> BridgeReceiver {
-        BridgeReceiver { topics, ..self }
+    pub(super) fn with_topics(self, topics: TopicMap, outgoing_topics: TopicMap) -> BridgeReceiver {
+        BridgeReceiver { topics, outgoing_topics, ..self }
     }
 
     pub(super) fn set_outgoing(&self, outgoing: OutgoingTopics) {
@@ -194,7 +196,9 @@ impl BridgeReceiver {
             None => self.mountpoint.mount(message.topic).ok_or("the mount point makes the topic too long")?,
         };
         let publisher = mark::marked_publisher(self.broker, &self.name, message.topic);
-        Ok(MessageRef { topic, publisher: publisher.as_bytes(), ..*message }.to_message())
+        let mut buffer = Vec::new();
+        let properties = self.outgoing_topics.request_properties(message, topic, &mut buffer);
+        Ok(MessageRef { topic, properties, publisher: publisher.as_bytes(), ..*message }.to_message())
     }
 }
 

@@ -28,7 +28,7 @@ impl OutgoingTopics {
     pub fn is_round_trip(&self, remote: &str, local: &str) -> bool {
         let is_mounted = |topic| self.forwards(topic) && self.topics.map(topic).is_none();
         !self.forwards(local)
-            && (self.topics.produces(remote) || self.mountpoint.unmount(remote).is_some_and(is_mounted))
+            && (self.topics.source_of(remote).is_some() || self.mountpoint.unmount(remote).is_some_and(is_mounted))
     }
 
     fn forwards(&self, topic: &str) -> bool {

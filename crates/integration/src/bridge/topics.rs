@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
-use mqtt::QoS;
-use mqtt::topic::{matches, valid_filter, valid_name};
+use mqtt::topic::{ParsedFilter, matches, valid_name};
+use mqtt::{MessageRef, Properties, Property, QoS, tenant};
 
 /// The entries of one direction, in the order of their precedence.
 #[derive(Clone, Default)]
 pub(super) struct TopicMap(Arc<[Entry]>);
 
 struct Entry {
-    /// The filter on the side where the messages come from, with its prefix.
+    /// The subscription on the side where the messages come from, with its prefix.
+    subscription: String,
+    /// The same without `$share/GROUP/`, which no topic has. Neither have the two prefixes.
     filter: String,
     qos: QoS,
     removed: String,
@@ -26,31 +28,54 @@ impl TopicMap {
             for (list, is_used, removed, added) in
                 [(&mut outgoing, topic.is_outgoing, local, remote), (&mut incoming, topic.is_incoming, remote, local)]
             {
-                let filter = format!("{removed}{}", topic.filter);
+                let subscription = format!("{removed}{}", topic.filter);
                 if removed.contains(['+', '#']) {
                     return Err(format!("the prefix {removed:?} must have no wildcards"));
                 }
-                if !valid_filter(&filter, None) {
-                    return Err(format!("{filter:?} is no topic filter"));
-                }
+                let Some(filter) = ParsedFilter::parse(&subscription, None).map(|it| it.filter().to_owned()) else {
+                    return Err(format!("{subscription:?} is no topic filter"));
+                };
+                let [removed, added] = [removed, added].map(|prefix| without_group(prefix));
                 let qos = QoS::from_bits(topic.qos).unwrap_or_default();
-                list.extend(is_used.then(|| Entry { filter, qos, removed: removed.clone(), added: added.clone() }));
+                list.extend(is_used.then_some(Entry { subscription, filter, qos, removed, added }));
             }
         }
         Ok([outgoing, incoming].map(|list| TopicMap(list.into())))
     }
 
     pub fn filters(&self) -> impl Iterator<Item = (&str, QoS)> {
-        self.0.iter().map(|entry| (entry.filter.as_str(), entry.qos))
+        self.0.iter().map(|entry| (entry.subscription.as_str(), entry.qos))
     }
 
-    /// True if an entry maps some topic to this one.
-    pub fn produces(&self, mapped: &str) -> bool {
-        self.0.iter().any(|entry| {
-            mapped
-                .strip_prefix(&entry.added)
-                .is_some_and(|rest| matches(&entry.filter, &[&entry.removed, rest].concat()))
+    /// Returns a topic that an entry maps to this one.
+    pub fn source_of(&self, mapped: &str) -> Option<String> {
+        self.0.iter().find_map(|entry| {
+            Some([&entry.removed, mapped.strip_prefix(&entry.added)?].concat()).filter(|it| matches(&entry.filter, it))
         })
+    }
+
+    /// Returns the properties of a message that crosses in the opposite direction, and gets the topic `crossed`. Its Response
+    /// Topic becomes the one whose answer these entries carry back to the requester. Without such an entry it stays.
+    pub fn request_properties<'a>(
+        &self,
+        request: &MessageRef<'a>,
+        crossed: &str,
+        buffer: &'a mut Vec<u8>,
+    ) -> Properties<'a> {
+        let response =
+            request.properties.find(|it| if let Property::ResponseTopic(name) = it { Some(name) } else { None });
+        // The devices of a tenant do not see its prefix.
+        let source = response.and_then(|name| self.source_of(&tenant::stored_name(tenant::of(request.topic), name)));
+        let source =
+            source.filter(|it| tenant::is_same_owner(it, crossed) && valid_name(tenant::device_name(it), None));
+        let Some(source) = source else { return request.properties };
+        for property in request.properties.iter() {
+            match property {
+                Property::ResponseTopic(_) => Property::ResponseTopic(tenant::device_name(&source)).write(buffer),
+                other => other.write(buffer),
+            }
+        }
+        Properties::from_trusted_bytes(buffer)
     }
 
     /// Returns the topic on the other side, which is `None` if it is invalid, and the highest QoS of the matching entries.
@@ -63,6 +88,11 @@ impl TopicMap {
         let qos = matching.fold(first.qos, |qos, entry| qos.max(entry.qos));
         Some((Some(mapped).filter(|topic| valid_name(topic, None)), qos))
     }
+}
+
+fn without_group(prefix: &str) -> String {
+    let name = format!("{prefix}x");
+    ParsedFilter::parse(&name, None).and_then(|it| it.filter().strip_suffix('x')).unwrap_or(prefix).to_owned()
 }
 
 #[cfg(test)]
@@ -91,6 +121,14 @@ mod tests {
         }
         assert_eq!(mapped(&out, "l"), Some(("r-/l".to_owned(), 1)));
         assert_eq!((out.map("other"), out.map("bare/")), (None, Some((None, QoS::ExactlyOnce))));
+    }
+
+    #[test]
+    fn the_group_of_a_shared_prefix_is_only_in_the_subscription() {
+        let [out, back] = maps(&[("#", 1, "orders/", "$share/plant/site/7/")]).unwrap();
+        assert_eq!(back.filters().next().unwrap().0, "$share/plant/site/7/#");
+        assert_eq!(back.map("site/7/valve").unwrap().0.unwrap(), "orders/valve");
+        assert_eq!(out.map("orders/valve").unwrap().0.unwrap(), "site/7/valve");
     }
 
     #[test]
