@@ -201,7 +201,7 @@ fn birth(letter: char) -> String {
 #[test]
 fn the_latest_birth_names_the_aliases_and_no_client_forges_one() {
     let mut nodes = cluster(2);
-    ctl(&nodes[0], "modules load emqx_mod_sparkplug").ok();
+    ctl(&nodes[0], "conf set plugins.preset.emqx_mod_sparkplug on").ok();
     add_rule(&nodes[0], r#"SELECT spb_decode(payload) AS p, p.metrics[1].name AS v FROM "spBv1.0/+/NDATA/+""#);
     let (mut edge, data) = (listening(&nodes[0], "edge"), ("spBv1.0/g/NDATA/n", DATA));
     for letter in ('a'..='z').cycle().take(52) {
@@ -228,6 +228,46 @@ fn the_latest_birth_names_the_aliases_and_no_client_forges_one() {
     nodes[1].stop();
     nodes[0].start();
     assert_eq!(result_of(&mut listening(&nodes[0], "edge"), &[data]), "z");
+}
+
+#[test]
+fn a_birth_that_is_not_recorded_ends_the_one_before() {
+    let node = &cluster(1)[0];
+    ctl(node, "modules load emqx_mod_sparkplug").ok();
+    add_rule(node, r#"SELECT spb_metrics(payload) AS m, coalesce(m[1].name, 'none') AS v FROM "spBv1.0/+/NDATA/+""#);
+    let (mut edge, data) = (listening(node, "edge"), ("spBv1.0/g/NDATA/n", DATA));
+    for (ends, resumes) in [
+        ("conf set retainer.max_payload_size 5", "conf unset retainer.max_payload_size"),
+        ("plugins unload emqx_retainer", "plugins load emqx_retainer"),
+        ("modules unload emqx_mod_sparkplug", "modules load emqx_mod_sparkplug"),
+    ] {
+        assert_eq!(result_of(&mut edge, &[("spBv1.0/g/NBIRTH/n", &birth('a')), data]), "a");
+        ctl(node, ends).ok();
+        assert_eq!(result_of(&mut edge, &[("spBv1.0/g/NBIRTH/n", &birth('b')), data]), "none", "{ends}");
+        ctl(node, resumes).ok();
+        assert_eq!(result_of(&mut edge, &[data]), "none", "{resumes}");
+    }
+    node.logs("metrics of Sparkplug have no name or no value");
+}
+
+#[test]
+fn a_birth_does_not_expire_and_names_no_older_message() {
+    let node = &crate::quorum::quorum(1)[0];
+    for line in [
+        "modules load emqx_mod_sparkplug",
+        "conf set retainer.expiry_interval 1s",
+        "streams create data spBv1.0/+/NDATA/+",
+    ] {
+        ctl(node, line).ok();
+    }
+    let mut edge = node.client("edge");
+    edge.publish("spBv1.0/g/NBIRTH/n", &birth('a'), 1);
+    edge.publish("spBv1.0/g/NDATA/n", DATA, 1);
+    edge.retain("expires", "soon");
+    until("it has expired", || !node.retained().iter().any(|topic| topic == "expires"));
+    ctl(node, "streams read data").has(r#""value":7,"name":"a""#).ok();
+    edge.publish("spBv1.0/g/NBIRTH/n", &birth('b'), 1);
+    ctl(node, "streams read data").has(r#"{"metrics":[{"int_value":7,"alias":1}]}"#).ok();
 }
 
 #[test]

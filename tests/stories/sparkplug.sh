@@ -38,6 +38,6 @@ kill_nodes s2 s3
 start_nodes s1 s2 s3
 await_health
 edge s1 third
-prints "Oven/Celsius=21.37 Oven/Offset=-7 Oven/Open=true Round=first Round=second Round=third" \
-	sql "SELECT string_agg(DISTINCT concat(name, '=', value), ' ') FROM metrics"
+prints "Oven/Celsius=21.37 Oven/Offset=-7 Oven/Open=true Round= Round=first Round=second Round=third" \
+	sql "SELECT string_agg(DISTINCT concat(name, '=', value), ' ') FROM metrics WHERE name <> 'bdSeq'"
 expect_no_crash

@@ -3,11 +3,12 @@
 mod certifier;
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use arc_swap::{ArcSwap, Guard};
-pub use certifier::Certifier;
-use mqtt::Message;
+pub use certifier::{Certifier, delete_certificates, records_births};
+use mqtt::{Epoch, Message};
 use node::{Node, RecordKind, RecordMap};
 use parking_lot::Mutex;
 use rules::Aliases;
@@ -15,7 +16,7 @@ use schemas::{Definition, Registry, Schema};
 
 /// The id of a record is the qualified name, and its value a [`Definition`] as JSON.
 pub const SCHEMAS: RecordKind = RecordKind("schemas1");
-/// The cache of decoded births is emptied at this size. Each counts with its payload, and a fixed amount.
+/// The cache of decoded births is emptied at this size. Each counts with its payload, its aliases and a fixed amount.
 const BIRTHS_BYTES_MAX: usize = 32 << 20;
 const BIRTH_BYTES: usize = 512;
 /// A larger payload is not decoded for a view.
@@ -27,6 +28,7 @@ pub struct Schemas {
     /// The records that `registry` has. Locked during a compilation.
     compiled: Mutex<RecordMap>,
     births: Mutex<Births>,
+    unknown_metrics: AtomicU64,
 }
 
 #[derive(Default)]
@@ -39,8 +41,9 @@ struct Births {
 impl Schemas {
     /// Has the stored schemas when it returns, and follows their changes.
     pub(crate) fn start(node: &Arc<Node>) -> Arc<Schemas> {
-        let (changed, (registry, compiled, births)) = (node.watch_records(&[SCHEMAS]), Default::default());
-        let schemas = Arc::new(Schemas { node: Arc::downgrade(node), registry, compiled, births });
+        let (changed, (registry, compiled, births, unknown_metrics)) =
+            (node.watch_records(&[SCHEMAS]), Default::default());
+        let schemas = Arc::new(Schemas { node: Arc::downgrade(node), registry, compiled, births, unknown_metrics });
         schemas.compile_changes();
         let own = schemas.clone();
         platform::task::spawn_local(async move {
@@ -84,27 +87,46 @@ impl Schemas {
         self.registry.load()
     }
 
-    /// The aliases of the birth that is retained at this topic.
-    pub(crate) fn aliases(&self, certificate: &str) -> Option<Arc<Aliases>> {
-        let (birth, _) = self.node.upgrade()?.retained().find(certificate)?;
+    /// The aliases of the birth that is retained at this topic. A birth does not hold for a message that was `received` before it.
+    pub(crate) fn aliases(&self, certificate: &str, received: Option<Epoch>) -> Option<Arc<Aliases>> {
+        let node = self.node.upgrade().filter(|node| records_births(&node.settings()))?;
+        let (birth, _) = node.retained().find(certificate)?;
+        if received.is_some_and(|at| at.0 < birth.view().created.0) {
+            return None;
+        }
         // The cache holds the message, so no other one has its address.
         let is_current = |(known, _): &&(Message, _)| std::ptr::eq(known.as_bytes(), birth.as_bytes());
         if let Some((_, aliases)) = self.births.lock().known.get(certificate).filter(is_current) {
             return Some(aliases.clone());
         }
-        let (aliases, mut births) = (Arc::new(Aliases::of_birth(birth.view().payload)), self.births.lock());
+        let decoded = Aliases::of_birth(birth.view().payload)
+            .inspect_err(|why| tracing::warn!(certificate, %why, "a birth of Sparkplug does not decode"));
+        let (aliases, mut births) = (Arc::new(decoded.unwrap_or_default()), self.births.lock());
         if births.bytes > BIRTHS_BYTES_MAX {
             *births = Births::default();
         }
-        births.bytes += BIRTH_BYTES + birth.as_bytes().len();
+        births.bytes += BIRTH_BYTES + birth.as_bytes().len() + aliases.bytes();
         births.known.insert(certificate.to_owned(), (birth, aliases.clone()));
         Some(aliases)
     }
 
+    /// Logs the total each time that it has doubled.
+    pub(crate) fn count_unknown_metrics(&self, topic: &str, count: u64) {
+        let before = self.unknown_metrics.fetch_add(count, Ordering::Relaxed);
+        let total = before + count;
+        if total.leading_zeros() < before.leading_zeros() {
+            tracing::warn!(
+                topic,
+                total,
+                "metrics of Sparkplug have no name or no value: ask their edge node for a rebirth"
+            );
+        }
+    }
+
     /// Returns a payload as JSON, or the reason why it does not decode. `None` if its topic has no schema.
-    pub fn as_json(&self, topic: &str, payload: &[u8]) -> Option<Result<String, String>> {
+    pub fn as_json(&self, topic: &str, payload: &[u8], received: Epoch) -> Option<Result<String, String>> {
         (payload.len() <= VIEW_BYTES_MAX).then_some(())?;
-        let outcome = rules::payload_as_json(&self.registry(), topic, payload, |it| self.aliases(it))?;
+        let outcome = rules::payload_as_json(&self.registry(), topic, payload, |it| self.aliases(it, Some(received)))?;
         Some(outcome.map_err(|fault| fault.to_string()))
     }
 }

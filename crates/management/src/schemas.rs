@@ -83,7 +83,8 @@ pub fn missing<'a>(name: &str, all: impl Iterator<Item = &'a str>) -> Option<(St
 
 /// Warns of each schema and message type that a statement names in vain.
 pub fn rule_warnings(node: &Node, registry: &Registry, sql: &str, dialect: rules::Dialect) -> Vec<String> {
-    let lacks_births = sql.contains("spb_decode") && !node.settings().modules.loaded.is_on("emqx_mod_sparkplug");
+    let lacks_births = ["spb_decode", "spb_metrics"].iter().any(|it| sql.contains(it))
+        && !node.settings().modules.loaded.is_on("emqx_mod_sparkplug");
     let advice = "aliases get no names until you run `flockmq conf set plugins.preset.emqx_mod_sparkplug on`";
     let statement = sql.contains("schema_").then(|| rules::Statement::compile_in(dialect, sql).ok()).flatten();
     let fault = |(name, message): &(String, Option<String>)| match registry.0.get(name) {
@@ -110,8 +111,14 @@ pub struct Decoded {
 }
 
 impl Decoded {
-    pub fn new(schemas: &Schemas, stored_topic: &str, payload: &[u8], bytes_max: usize) -> Decoded {
-        match schemas.as_json(stored_topic, payload) {
+    pub fn new(
+        schemas: &Schemas,
+        stored_topic: &str,
+        payload: &[u8],
+        received: mqtt::Epoch,
+        bytes_max: usize,
+    ) -> Decoded {
+        match schemas.as_json(stored_topic, payload, received) {
             None => Decoded::default(),
             Some(Err(why)) => Decoded { json: None, json_error: Some(why) },
             Some(Ok(mut json)) => {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use schemas::{Codec, FieldType, Registry, Shape};
+use schemas::{Codec, FieldType, Registry, Shape, StandardType};
 
 use crate::path::PathSegment;
 use crate::syntax::{ExprKind, ExprNode, Path, Segment};
@@ -44,6 +44,10 @@ impl DecodedFields {
         let (name, message) = self.aliases.get(keys.next()?)?;
         let Codec::Protobuf(types, mut at) = registry.0.get(name)?.codec(message.as_deref()).ok()? else { return None };
         for key in keys {
+            // A `Struct` has any keys.
+            if types.all[at].standard.is_some_and(|it| it != StandardType::Timestamp) {
+                break;
+            }
             let Some(field) = types.all[at].fields.iter().find(|field| field.name == key) else {
                 return Some(format!("`{path:.80}` is no field of the schema {name}, so it is always missing"));
             };

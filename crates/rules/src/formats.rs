@@ -2,8 +2,11 @@
 //! digits, bytes are Base64, and NaN and the infinities are texts.
 
 pub(crate) mod cbor;
+mod number;
 mod protobuf;
 pub(crate) mod sparkplug;
+
+use std::io::Read;
 
 use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
@@ -15,6 +18,8 @@ pub use sparkplug::Aliases;
 
 /// Maximum nesting of messages, arrays and maps in a payload.
 pub(crate) const NESTING_MAX: usize = 50;
+/// The cost, in budget steps, of setting up the tables for deflate compression.
+const STREAM_STEPS: usize = 1000;
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &base64::alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
@@ -46,9 +51,20 @@ pub fn payload_as_json(
     let budget = &mut Budget::for_view(payload.len());
     let value = match schemas.for_topic(topic) {
         Some(schema) => decode(schema.codec(None).ok()?, payload, budget),
-        None => sparkplug::decode(Some(schemas::sparkplug::Topic::parse(topic)?), payload, aliases, budget),
+        None => {
+            sparkplug::decode(Some(schemas::sparkplug::Topic::parse(topic)?), payload, aliases, budget).map(|it| it.0)
+        }
     };
     Some(value.and_then(|value| value.charge(budget).map(|()| value.to_json())))
+}
+
+/// Reads a stream that compresses or unpacks, as far as the budget allows.
+pub(crate) fn read_all(stream: &mut dyn Read, budget: &mut Budget) -> Result<Vec<u8>, Fault> {
+    budget.spend_steps(STREAM_STEPS)?;
+    let mut out = Vec::new();
+    stream.take(budget.bytes_left() as u64 + 1).read_to_end(&mut out).map_err(|error| Fault::new(error.to_string()))?;
+    budget.check_bytes(out.len())?;
+    Ok(out)
 }
 
 #[inline]

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use prost_reflect::{Cardinality, DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
+use prost_reflect::{Cardinality, DescriptorPool, FieldDescriptor, Kind, MessageDescriptor, Syntax};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
-use crate::messages::{Field, FieldType, Message, Messages, Shape};
+use crate::messages::{Field, FieldType, Message, Messages, Shape, StandardType};
 
 /// The limits of all files of one schema.
 pub const FILES_MAX: usize = 32;
@@ -96,6 +96,7 @@ fn tables(pool: &DescriptorPool, files: &BTreeMap<String, String>) -> Result<Mes
         tables.all.push(message(&descriptor, |kind| match kind {
             Kind::Message(it) => FieldType::Message(messages[it.full_name()]),
             Kind::Enum(it) => FieldType::Enum(enums[it.full_name()]),
+            Kind::String if descriptor.parent_file().syntax() == Syntax::Proto2 => FieldType::LooseString,
             scalar => SCALARS.into_iter().find(|(own, _)| *own == scalar).map_or(FieldType::Bytes, |it| it.1),
         })?);
     }
@@ -140,7 +141,14 @@ fn message(descriptor: &MessageDescriptor, type_of: impl Fn(Kind) -> FieldType) 
     let mut numbers = Vec::from_iter(fields.iter().map(|it| it.number).zip(0..));
     numbers.sort_unstable();
     let name = descriptor.full_name().to_owned();
-    Ok(Message { is_timestamp: name == "google.protobuf.Timestamp", name, fields, numbers })
+    let standard = match &*name {
+        "google.protobuf.Timestamp" => Some(StandardType::Timestamp),
+        "google.protobuf.Struct" => Some(StandardType::Struct),
+        "google.protobuf.ListValue" => Some(StandardType::ListValue),
+        "google.protobuf.Value" => Some(StandardType::Value),
+        _ => None,
+    };
+    Ok(Message { name, fields, numbers, standard })
 }
 
 fn shape_of(field: &FieldDescriptor) -> Shape {

@@ -10,5 +10,5 @@ mod registry;
 pub mod sparkplug;
 
 pub use compile::{FILES_MAX, SOURCE_BYTES_MAX};
-pub use messages::{Field, FieldType, Message, Messages, Shape};
+pub use messages::{Field, FieldType, Message, Messages, Shape, StandardType};
 pub use registry::{Codec, Definition, Format, Registry, Schema};

@@ -18,7 +18,16 @@ pub struct Message {
     pub fields: Vec<Field>,
     /// The number and the index of each field, ascending.
     pub numbers: Vec<(u32, usize)>,
-    pub is_timestamp: bool,
+    pub standard: Option<StandardType>,
+}
+
+/// A type of `google.protobuf` that has a JSON form of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StandardType {
+    Timestamp,
+    Struct,
+    ListValue,
+    Value,
 }
 
 #[derive(Debug)]
@@ -60,6 +69,8 @@ pub enum FieldType {
     Sfixed64,
     Bool,
     String,
+    /// A string of proto2, which need not be UTF-8.
+    LooseString,
     Bytes,
     Enum(usize),
     Message(usize),

@@ -111,7 +111,7 @@ async fn message(admin: &Admin, request: Request) -> Result<Answer> {
         at: view.created.0,
         expires_at,
         properties: properties_json(view.properties),
-        decoded: Decoded::new(&admin.integration.schemas, view.topic, view.payload, bytes_max),
+        decoded: Decoded::new(&admin.integration.schemas, view.topic, view.payload, view.created, bytes_max),
     })
 }
 

@@ -85,7 +85,11 @@ impl Host for EventHost<'_> {
     }
 
     fn aliases(&mut self, certificate: &str) -> Option<Arc<Aliases>> {
-        self.memories.schemas.aliases(certificate)
+        self.memories.schemas.aliases(certificate, None)
+    }
+
+    fn count_unknown_metrics(&mut self, topic: &str, count: u64) {
+        self.memories.schemas.count_unknown_metrics(topic, count);
     }
 
     fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut KeyValueStore)) {

@@ -12,18 +12,22 @@ use crate::rewriting::ModuleObserver;
 
 /// Maximum number of the levels of a mountpoint.
 const MOUNT_LEVELS_MAX: usize = 4;
+/// Number of retained messages that are read under one lock.
+const SCAN_STEP: usize = 1_000;
 
 #[derive(Clone)]
 pub struct Certifier {
     node: Weak<Node>,
     pending: VecDeque<Message>,
+    /// The certificate that was published last, until it is known to be retained.
+    published: Option<Message>,
 }
 
 impl ModuleObserver for Certifier {
     const NAME: &str = "emqx_mod_sparkplug";
 
     fn new(_: &config::Rewriting) -> Result<Self, String> {
-        Ok(Certifier { node: Weak::new(), pending: VecDeque::new() })
+        Ok(Certifier { node: Weak::new(), pending: VecDeque::new(), published: None })
     }
 
     fn attach(self, node: &Arc<Node>) -> Self {
@@ -51,12 +55,9 @@ impl Observer for Certifier {
             return;
         };
         let topic = &birth.certificate();
-        let certificate = MessageRef { topic, retain: true, expiry: None, publisher: b"", ..**message };
-        let is_refused = |node: Arc<Node>| node.retained().in_memory().check_limits(&certificate).is_err();
-        // The earlier birth would give wrong names to the aliases, so it is deleted then.
-        let payload = if self.node.upgrade().is_some_and(is_refused) { &[] } else { message.payload };
-        self.pending
-            .extend((topic.len() <= usize::from(u16::MAX)).then(|| MessageRef { payload, ..certificate }.to_message()));
+        // A lifetime of its own exempts it from `retainer.expiry_interval`.
+        let certificate = MessageRef { topic, retain: true, expiry: Some(u32::MAX), publisher: b"", ..**message };
+        self.pending.extend((topic.len() <= usize::from(u16::MAX)).then(|| certificate.to_message()));
     }
 
     /// Only the node itself, and an operator through the REST API, have no client id.
@@ -68,6 +69,37 @@ impl Observer for Certifier {
     }
 
     fn next_follow_up(&mut self) -> Option<Message> {
-        self.pending.pop_front()
+        if let Some(deletion) = self.published.take().and_then(|it| self.deletion_if_refused(&it.view())) {
+            return Some(deletion);
+        }
+        self.published = self.pending.pop_front();
+        self.published.clone()
+    }
+}
+
+impl Certifier {
+    /// An earlier birth that has stayed retained would give wrong names to the aliases.
+    fn deletion_if_refused(&self, certificate: &MessageRef<'_>) -> Option<Message> {
+        let (retained, _) = self.node.upgrade()?.retained().find(certificate.topic)?;
+        (retained.view().payload != certificate.payload)
+            .then(|| MessageRef { payload: &[], ..*certificate }.to_message())
+    }
+}
+
+/// True if these settings retain each birth.
+pub fn records_births(settings: &config::Settings) -> bool {
+    settings.retainer.enabled && settings.modules.loaded.is_on(Certifier::NAME)
+}
+
+/// Deletes all certificates. Once births are not recorded, nobody can tell whether they are the latest.
+pub async fn delete_certificates(node: &Node) {
+    let mut last = None::<Message>;
+    loop {
+        let mut batch = node.retained().messages_after(last.as_ref().map(|it| it.view().topic), SCAN_STEP);
+        let topics = batch.iter().map(|it| it.view().topic).filter(|topic| topic.contains(CERTIFICATES));
+        let topics = topics.map(str::to_owned).collect();
+        node.delete_retained(topics).await;
+        let Some(next) = batch.pop() else { return };
+        last = Some(next);
     }
 }

@@ -11,7 +11,17 @@ pub(super) fn prepare_nothing<'a>(_: &'a Plugins, _: &'a PluginChange) -> Prepar
 }
 
 pub(super) fn prepare_retainer<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
-    Ok(Box::pin(admin.node.configure_retainer(&change.after)))
+    Ok(Box::pin(async {
+        admin.node.configure_retainer(&change.after).await;
+        end_recording_of_births(&admin.node, change).await;
+    }))
+}
+
+async fn end_recording_of_births(node: &node::Node, change: &PluginChange) {
+    use integration::schemas::{delete_certificates, records_births};
+    if records_births(&change.before) && !records_births(&change.after) {
+        delete_certificates(node).await;
+    }
 }
 
 pub(super) fn prepare_bridges<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
@@ -53,7 +63,10 @@ pub(super) fn prepare_sparkplug<'a>(
     change: &'a PluginChange,
 ) -> PreparedChange<'a> {
     let observer = admin.integration.sparkplug.prepare(&change.after.modules)?;
-    Ok(Box::pin(async { admin.integration.sparkplug.apply(observer) }))
+    Ok(Box::pin(async {
+        admin.integration.sparkplug.apply(observer);
+        end_recording_of_births(&admin.node, change).await;
+    }))
 }
 
 pub(super) fn prepare_rule_engine<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a PluginChange) -> PreparedChange<'a> {

@@ -117,7 +117,7 @@ impl MessageFormat {
             encoding,
             payload,
             decoded: (self.schemas.as_ref().filter(|_| encoding != PayloadEncoding::None))
-                .map(|schemas| Decoded::new(schemas, message.topic, message.payload, self.truncate))
+                .map(|schemas| Decoded::new(schemas, message.topic, message.payload, message.created, self.truncate))
                 .unwrap_or_default(),
         })
     }

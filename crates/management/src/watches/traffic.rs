@@ -61,7 +61,8 @@ impl MessagePreview {
     /// Only a whole payload is decoded.
     pub fn new(sample: Sample, stored_topic: &str, namespace: &Namespace, schemas: &Schemas) -> MessagePreview {
         let Sample { created, qos, retain, size, payload, publisher } = sample;
-        let decoded = (payload.len() == size).then(|| Decoded::new(schemas, stored_topic, &payload, 1_024 + 8 * size));
+        let decoded =
+            (payload.len() == size).then(|| Decoded::new(schemas, stored_topic, &payload, created, 1_024 + 8 * size));
         let payload = base64::engine::general_purpose::STANDARD.encode(payload);
         let publisher = namespace.show(&String::from_utf8_lossy(&publisher));
         MessagePreview { at: created.0, qos, retain, payload, size, publisher, decoded: decoded.unwrap_or_default() }

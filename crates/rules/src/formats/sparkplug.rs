@@ -1,166 +1,219 @@
-//! Sparkplug B payloads. Each metric gets the name and the datatype of its birth, and a member `value` by that datatype.
+//! Sparkplug B payloads. Each metric gets the name and the datatype of its birth, and a member `value` by that datatype. Where
+//! the birth is needed and missing, the metric has no such name or value.
+
+mod datatypes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use flate2::bufread::{GzDecoder, ZlibDecoder};
 use schemas::sparkplug::{Topic, payload_type};
 
-use super::{float, from_base64, protobuf, short_float};
+use super::{from_base64, protobuf, read_all};
 use crate::fault::{Budget, Fault};
-use crate::value::Value;
+use crate::value::{VALUE_BYTES, Value};
+use datatypes::{add_value, remove_value, unsigned};
 
-/// The members of which a metric has one.
-const VALUES: [&str; 9] = [
-    "int_value",
-    "long_value",
-    "float_value",
-    "double_value",
-    "boolean_value",
-    "string_value",
-    "bytes_value",
-    "dataset_value",
-    "template_value",
-];
-/// For each datatype up to that of a template, its index in [`VALUES`]. The later ones are arrays in `bytes_value`.
-const PLACES: [u8; 20] = [6, 0, 0, 0, 1, 0, 0, 0, 1, 2, 3, 4, 5, 1, 5, 5, 7, 6, 6, 8];
+/// The `uuid` by which Eclipse Tahu marks a payload whose `body` is another one, compressed.
+const COMPRESSED: &str = "SPBV1.0_COMPRESSED";
+const MEMBERS: &[&str] = &["template_value", "metrics"];
 
-/// The metrics of one birth.
+/// The metrics of one birth, or the members of one template in it.
 #[derive(Debug, Default)]
 pub struct Aliases {
     names: BTreeMap<u64, Box<[u8]>>,
-    datatypes: BTreeMap<Box<[u8]>, i64>,
+    declared: BTreeMap<Box<[u8]>, Declared>,
+}
+
+#[derive(Debug)]
+struct Declared {
+    datatype: Option<i64>,
+    members: Aliases,
 }
 
 impl Aliases {
-    /// A birth that does not decode has none.
-    pub fn of_birth(payload: &[u8]) -> Aliases {
-        let ((types, at), mut all) = (payload_type(), Aliases::default());
-        let birth = protobuf::decode(types, at, payload, &mut Budget::new(payload.len())).unwrap_or_default();
-        let Some(Value::Array(metrics)) = birth.get("metrics") else { return all };
-        for (metric, name) in metrics.iter().filter_map(|it| Some((it, it.get("name")?.as_bytes()?))) {
-            all.names.extend(metric.get("alias").and_then(unsigned).map(|alias| (alias, name.into())));
-            all.datatypes.extend(datatype(metric).map(|datatype| (name.into(), datatype)));
+    pub fn of_birth(payload: &[u8]) -> Result<Aliases, Fault> {
+        let mut birth = read(payload, &mut Budget::new(payload.len()))?;
+        Ok(Aliases::of(items(&mut birth, &["metrics"])))
+    }
+
+    fn of(metrics: &mut [Value<'_>]) -> Aliases {
+        let mut all = Aliases::default();
+        for metric in metrics {
+            let Some(name) = name(metric).map(Box::<[u8]>::from) else { continue };
+            all.names.extend(metric.get("alias").and_then(unsigned).map(|alias| (alias, name.clone())));
+            let datatype = datatype(metric.get("datatype"));
+            all.declared.insert(name, Declared { datatype, members: Aliases::of(items(metric, MEMBERS)) });
         }
         all
     }
+
+    /// An estimate of the memory that it takes.
+    pub fn bytes(&self) -> usize {
+        self.declared.iter().map(|(name, it)| 2 * (name.len() + size_of::<Declared>()) + it.members.bytes()).sum()
+    }
 }
 
+/// Returns the payload, and the number of its metrics that are left without a name or a value.
 pub(crate) fn decode<'r>(
     topic: Option<Topic<'_>>,
     bytes: &'r [u8],
     aliases: impl FnOnce(&str) -> Option<Arc<Aliases>>,
     budget: &mut Budget,
-) -> Result<Value<'r>, Fault> {
-    let (types, at) = payload_type();
-    let mut payload = protobuf::decode(types, at, bytes, budget)?;
+) -> Result<(Value<'r>, u64), Fault> {
+    let mut payload = read(bytes, budget)?;
     let birth = topic.filter(|it| !it.is_birth()).and_then(|it| aliases(&it.certificate()));
-    for metric in metrics_of(&mut payload) {
-        complete(metric, birth.as_deref(), budget)?;
-    }
-    Ok(payload)
+    let unknown = complete_all(items(&mut payload, &["metrics"]), birth.as_deref(), budget)?;
+    Ok((payload, unknown))
 }
 
-fn metrics_of<'v, 'r>(payload: &'v mut Value<'r>) -> &'v mut [Value<'r>] {
-    let Value::Object(members) = payload else { return &mut [] };
-    if let Some(Value::Array(metrics)) = members.get_mut(b"metrics") { metrics } else { &mut [] }
-}
-
-fn complete(metric: &mut Value<'_>, birth: Option<&Aliases>, budget: &mut Budget) -> Result<(), Fault> {
-    let of_alias = birth.and_then(|it| it.names.get(&unsigned(metric.get("alias")?)?));
-    let name = metric.get("name").and_then(Value::as_bytes).filter(|it| !it.is_empty()).or(of_alias.map(|it| &**it));
-    let datatype = datatype(metric).or_else(|| birth?.datatypes.get(name?).copied());
-    budget.spend_bytes(name.map_or(0, <[u8]>::len))?;
-    let name = name.map(<[u8]>::to_vec);
-    let Value::Object(members) = metric else { return Ok(()) };
-    if let Some(template) = members.get_mut(b"template_value") {
-        metrics_of(template).iter_mut().try_for_each(|inner| complete(inner, None, budget))?;
+/// Decodes the fields of a payload, and unpacks it if it is compressed.
+fn read<'r>(bytes: &'r [u8], budget: &mut Budget) -> Result<Value<'r>, Fault> {
+    let (types, at) = payload_type();
+    let is_compressed = |payload: &Value<'_>| payload.get("uuid").and_then(Value::as_str) == Some(COMPRESSED);
+    let mut payload = protobuf::decode(types, at, bytes, budget)?;
+    if !is_compressed(&payload) {
+        return Ok(payload);
     }
-    // A data set or a template is not repeated.
-    let raw = VALUES[..7].iter().find_map(|name| members.get(name.as_bytes()));
-    let value = match raw {
-        _ if members.get(b"is_null") == Some(&Value::Bool(true)) => Some(Value::Null),
-        Some(raw) => Some(typed(raw, datatype.unwrap_or(0), budget)?),
-        None => None,
+    let body = from_base64(payload.get("body").unwrap_or(&Value::Missing))?;
+    let algorithm = items(&mut payload, &["metrics"]).iter().find(|it| name(it) == Some(b"algorithm"));
+    let algorithm = algorithm.and_then(|it| it.get("string_value")?.as_str()).unwrap_or("DEFLATE");
+    let unpacked = match &*algorithm.to_ascii_uppercase() {
+        "DEFLATE" => read_all(&mut ZlibDecoder::new(&*body), budget),
+        "GZIP" => read_all(&mut GzDecoder::new(&*body), budget),
+        _ => Err(Fault::new("its algorithm is neither DEFLATE nor GZIP")),
     };
-    for (key, value) in [("name", name.map(Value::from)), ("datatype", datatype.map(Value::Int)), ("value", value)] {
-        value.into_iter().for_each(|value| *members.entry(key.as_bytes().into()) = value);
+    let unpacked = unpacked.map_err(|fault| fault.prefixed_with("the compressed body"))?;
+    let inner = protobuf::decode(types, at, &unpacked, budget)?;
+    if is_compressed(&inner) { Err(Fault::new("the payload is compressed twice")) } else { Ok(inner.into_owned()) }
+}
+
+/// Returns the number of the metrics that are left without a name or a value.
+fn complete_all(metrics: &mut [Value<'_>], birth: Option<&Aliases>, budget: &mut Budget) -> Result<u64, Fault> {
+    let mut unknown = 0;
+    for metric in metrics {
+        let of_alias = birth.and_then(|it| it.names.get(&unsigned(metric.get("alias")?)?));
+        let name = name(metric).or(of_alias.map(|it| &**it));
+        let declared = birth.and_then(|it| it.declared.get(name?));
+        let datatype = datatype(metric.get("datatype")).or_else(|| declared?.datatype);
+        budget.spend_bytes(name.map_or(0, <[u8]>::len))?;
+        let name = name.map(<[u8]>::to_vec);
+        unknown += u64::from(!add_value(metric, datatype, budget)? || name.is_none());
+        unknown += complete_all(items(metric, MEMBERS), declared.map(|it| &it.members), budget)?;
+        for_each_part(metric, &mut |part, datatype| add_value(part, datatype, budget).map(drop))?;
+        name.into_iter().for_each(|name| set(metric, "name", name.into()));
+        datatype.into_iter().for_each(|datatype| set(metric, "datatype", Value::Int(datatype)));
+    }
+    Ok(unknown)
+}
+
+/// Returns the metrics of a decoded payload as one list. The members of a template stand for it, with their paths as names. A
+/// metric without a time has that of its template, or of the payload.
+pub(crate) fn flatten<'r>(mut payload: Value<'r>, budget: &mut Budget) -> Result<Value<'r>, Fault> {
+    let (time, mut all) = (payload.get("timestamp").cloned(), Vec::new());
+    flatten_into(&mut all, items(&mut payload, &["metrics"]), Some(b""), time.as_ref(), budget)?;
+    Ok(Value::Array(all))
+}
+
+/// `prefix` is `None` inside a template without a name.
+fn flatten_into<'r>(
+    all: &mut Vec<Value<'r>>,
+    metrics: &mut [Value<'r>],
+    prefix: Option<&[u8]>,
+    time: Option<&Value<'r>>,
+    budget: &mut Budget,
+) -> Result<(), Fault> {
+    for mut metric in metrics.iter_mut().map(std::mem::take) {
+        let path = prefix.zip(name(&metric)).map(|(prefix, name)| [prefix, name].concat());
+        budget.spend_bytes(VALUE_BYTES + path.as_ref().map_or(0, Vec::len))?;
+        let time = metric.get("timestamp").or(time).cloned();
+        match metric.get("template_value").map(|it| it.get("is_definition") == Some(&Value::Bool(true))) {
+            Some(true) => {}
+            Some(false) => {
+                let prefix = path.map(|path| [&path[..], b"/"].concat());
+                flatten_into(all, items(&mut metric, MEMBERS), prefix.as_deref(), time.as_ref(), budget)?;
+            }
+            None => {
+                let Value::Object(members) = &mut metric else { continue };
+                members.remove(b"name");
+                let table = members.remove(b"dataset_value");
+                for (key, value) in [("name", path.map(Value::from)), ("timestamp", time), ("value", table)] {
+                    value.into_iter().for_each(|value| set(&mut metric, key, value));
+                }
+                all.push(metric);
+            }
+        }
     }
     Ok(())
-}
-
-fn datatype(metric: &Value<'_>) -> Option<i64> {
-    if let Value::Int(number @ 1..) = metric.get("datatype")? { Some(*number) } else { None }
-}
-
-fn unsigned(value: &Value<'_>) -> Option<u64> {
-    match value {
-        Value::Int(it) => u64::try_from(*it).ok(),
-        Value::BigInt(it) => u64::try_from(&**it).ok(),
-        _ => None,
-    }
-}
-
-/// Signed integers travel as unsigned ones, and arrays as little-endian bytes.
-fn typed<'r>(raw: &Value<'r>, datatype: i64, budget: &mut Budget) -> Result<Value<'r>, Fault> {
-    let signed = |bits: u64, width: usize| Value::Int((bits << (64 - 8 * width)) as i64 >> (64 - 8 * width));
-    if let (1..=4, Some(bits)) = (datatype, unsigned(raw)) {
-        return Ok(signed(bits, 1 << (datatype - 1)));
-    }
-    let Some(bytes) = (22..=34).contains(&datatype).then(|| from_base64(raw).ok()).flatten() else {
-        return Ok(raw.clone());
-    };
-    budget.check_bytes(bytes.len() * if datatype == 32 { 8 } else { 1 } * size_of::<Value>())?;
-    let numbers = |width: usize, value: &dyn Fn(u64, usize) -> Value<'r>| {
-        let bits = |part: &[u8]| part.iter().rev().fold(0, |all, byte| all << 8 | u64::from(*byte));
-        bytes
-            .len()
-            .is_multiple_of(width)
-            .then(|| Value::array(bytes.chunks(width).map(|part| value(bits(part), width))))
-    };
-    let items = match datatype {
-        22..=25 => numbers(1 << (datatype - 22), &signed),
-        26..=29 => numbers(1 << (datatype - 26), &|bits, _| bits.into()),
-        30 => numbers(4, &|bits, _| short_float(f32::from_bits(bits as u32))),
-        31 => numbers(8, &|bits, _| float(f64::from_bits(bits))),
-        32 => bytes.split_first_chunk().and_then(|(count, flags)| {
-            let flag = |at: usize| Some(Value::Bool(flags.get(at / 8)? << (at % 8) & 0x80 != 0));
-            (0..u32::from_le_bytes(*count) as usize).map(flag).collect::<Option<_>>().map(Value::Array)
-        }),
-        33 => str::from_utf8(&bytes)
-            .ok()
-            .map(|all| Value::array(all.split_terminator('\0').map(|it| it.to_owned().into()))),
-        _ => numbers(8, &signed),
-    };
-    Ok(items.unwrap_or_else(|| raw.clone()))
 }
 
 /// A member such as `int_value` wins. Otherwise `value` is put into the one of its datatype.
 pub(crate) fn encode(payload: &Value<'_>, budget: &mut Budget) -> Result<Vec<u8>, Fault> {
     let ((types, at), mut payload) = (payload_type(), payload.clone());
-    metrics_of(&mut payload).iter_mut().try_for_each(untype)?;
+    remove_values(items(&mut payload, &["metrics"]))?;
     protobuf::encode(types, at, &payload, budget)
 }
 
-fn untype(metric: &mut Value<'_>) -> Result<(), Fault> {
-    let datatype = datatype(metric);
-    let Value::Object(members) = metric else { return Ok(()) };
-    let value = members.remove(b"value").unwrap_or_default();
-    if value != Value::Missing && VALUES.iter().all(|name| members.get(name.as_bytes()).is_none()) {
-        let place = datatype.and_then(|it| PLACES.get(it as usize)).map(|at| VALUES[usize::from(*at)]);
-        let (name, raw) = match (value, datatype, place) {
-            (Value::Null, ..) => ("is_null", Value::Bool(true)),
-            (Value::Int(it), Some(1..=3), _) => {
-                (VALUES[0], i32::try_from(it).map_or(it, |it| (it as u32).into()).into())
-            }
-            (Value::Int(it), Some(4), _) => (VALUES[1], (it as u64).into()),
-            (value, _, Some(name)) => (name, value),
-            _ => {
-                return Err(Fault::new(
-                    "a metric with `value` needs a `datatype` up to 19, or a member such as `int_value`",
-                ));
-            }
-        };
-        *members.entry(name.as_bytes().into()) = raw;
+fn remove_values(metrics: &mut [Value<'_>]) -> Result<(), Fault> {
+    for metric in metrics {
+        let datatype = datatype(metric.get("datatype"));
+        remove_value(metric, datatype)?;
+        remove_values(items(metric, MEMBERS))?;
+        for_each_part(metric, &mut remove_value)?;
     }
-    members.get_mut(b"template_value").map_or(Ok(()), |it| metrics_of(it).iter_mut().try_for_each(untype))
+    Ok(())
+}
+
+type Visit<'v, 'r> = dyn FnMut(&mut Value<'r>, Option<i64>) -> Result<(), Fault> + 'v;
+
+/// Visits the parts of a metric that have a datatype of their own: properties, parameters, and the cells of a data set.
+fn for_each_part<'r>(metric: &mut Value<'r>, visit: &mut Visit<'_, 'r>) -> Result<(), Fault> {
+    for_each_typed(items(metric, &["properties", "values"]), visit)?;
+    for_each_typed(items(metric, &["template_value", "parameters"]), visit)?;
+    let columns = Vec::from_iter(items(metric, &["dataset_value", "types"]).iter().map(|it| datatype(Some(it))));
+    for row in items(metric, &["dataset_value", "rows"]) {
+        for (column, cell) in items(row, &["elements"]).iter_mut().enumerate() {
+            visit(cell, columns.get(column).copied().flatten())?;
+        }
+    }
+    Ok(())
+}
+
+/// Visits properties or parameters, and the properties inside them.
+fn for_each_typed<'r>(parts: &mut [Value<'r>], visit: &mut Visit<'_, 'r>) -> Result<(), Fault> {
+    for part in parts {
+        let datatype = datatype(part.get("type"));
+        visit(part, datatype)?;
+        for_each_typed(items(part, &["propertyset_value", "values"]), visit)?;
+        for properties in items(part, &["propertysets_value", "propertyset"]) {
+            for_each_typed(items(properties, &["values"]), visit)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the items of the array at a path, or none.
+fn items<'v, 'r>(value: &'v mut Value<'r>, path: &[&str]) -> &'v mut [Value<'r>] {
+    match (value, path) {
+        (Value::Array(found), []) => found,
+        (Value::Object(members), [key, rest @ ..]) => {
+            members.get_mut(key.as_bytes()).map(|inner| items(inner, rest)).unwrap_or_default()
+        }
+        _ => &mut [],
+    }
+}
+
+fn set<'r>(object: &mut Value<'r>, key: &'static str, value: Value<'r>) {
+    if let Value::Object(members) = object {
+        *members.entry(key.as_bytes().into()) = value;
+    }
+}
+
+fn name<'v>(metric: &'v Value<'_>) -> Option<&'v [u8]> {
+    metric.get("name")?.as_bytes().filter(|it| !it.is_empty())
+}
+
+/// The datatype 0 is `Unknown`.
+fn datatype(number: Option<&Value<'_>>) -> Option<i64> {
+    if let Value::Int(number @ 1..) = number? { Some(*number) } else { None }
 }

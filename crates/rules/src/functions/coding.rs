@@ -19,8 +19,6 @@ use crate::value::strict::for_json;
 const BASE64: GeneralPurpose =
     GeneralPurpose::new(&base64::alphabet::STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
 const LEVEL: Compression = Compression::new(6);
-/// The cost, in budget steps, of setting up the tables for deflate compression.
-const STREAM_STEPS: usize = 1000;
 /// The code for Unix in the operating system field of the gzip header.
 const UNIX: u8 = 3;
 
@@ -105,14 +103,7 @@ pub(super) fn json_decode<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
 
 /// Reads a stream to its end. Stops with a fault one byte after the remaining byte budget.
 fn read_all(call: &mut Call, stream: &mut dyn Read) -> CallResult<'static> {
-    call.budget.spend_steps(STREAM_STEPS)?;
-    let mut out = Vec::new();
-    stream
-        .take(call.budget.bytes_left() as u64 + 1)
-        .read_to_end(&mut out)
-        .map_err(|error| Fault::new(error.to_string()))?;
-    call.budget.check_bytes(out.len())?;
-    Ok(out.into())
+    Ok(crate::formats::read_all(stream, call.budget)?.into())
 }
 
 fn uuid(call: &mut Call, separator: &[u8]) -> Value<'static> {

@@ -23,7 +23,10 @@ rows! {
         |call| Ok(cbor::encode(call.value(0)).into());
     "spb_decode(bytes)" [Preparation::Column(Column::Topic)]: "A payload of [Sparkplug B](../guide/payloads.md#sparkplug), with the names of its aliases.",
         "spb_decode(hexstr2bin('120420015078'))" => r#"{"metrics":[{"value":120,"int_value":120,"datatype":1}]}"#, spb_decode;
-    "spb_encode(x)": "The reverse.", r#"bin2hexstr(spb_encode(json_decode('{"seq":7}')))"# => r#""1807""#,
+    "spb_metrics(bytes)" [Preparation::Column(Column::Topic)]: "Its metrics and the members of its templates as one list, each with its path and its time.",
+        "spb_metrics(hexstr2bin('0809120420015078'))" => r#"[{"value":120,"timestamp":9,"int_value":120,"datatype":1}]"#,
+        |call| sparkplug::flatten(spb_decode(call)?, call.budget);
+    "spb_encode(x)": "The reverse of `spb_decode`.", r#"bin2hexstr(spb_encode(json_decode('{"seq":7}')))"# => r#""1807""#,
         |call| Ok(sparkplug::encode(call.value(0), call.budget)?.into());
 }
 
@@ -50,9 +53,15 @@ fn decode<'r>(codec: Codec<'r>, argument: usize, call: &mut Call<'r, '_>) -> Cal
 }
 
 fn spb_decode<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
-    let (topic, bytes) = (call.value(0).as_str().and_then(Topic::parse), call.bytes(1)?);
-    match call.value(1) {
-        Value::Text(Cow::Borrowed(bytes)) => sparkplug::decode(topic, bytes, |it| call.host.aliases(it), call.budget),
-        _ => sparkplug::decode(topic, bytes, |it| call.host.aliases(it), call.budget).map(Value::into_owned),
+    let (topic, payload) = (call.value(0).as_str(), call.value(1));
+    let (parsed, bytes) = (topic.and_then(Topic::parse), call.bytes(1)?);
+    let aliases = |certificate: &str| call.host.aliases(certificate);
+    let (payload, unknown) = match payload {
+        Value::Text(Cow::Borrowed(bytes)) => sparkplug::decode(parsed, bytes, aliases, call.budget)?,
+        _ => sparkplug::decode(parsed, bytes, aliases, call.budget).map(|(it, unknown)| (it.into_owned(), unknown))?,
+    };
+    if unknown > 0 {
+        call.host.count_unknown_metrics(topic.unwrap_or_default(), unknown);
     }
+    Ok(payload)
 }

@@ -2,11 +2,18 @@
 
 use std::sync::Arc;
 
+use schemas::sparkplug::Topic;
+
 use super::host::registry;
 use super::{Published, TestHost, check, check_values, value_of};
+use crate::fault::Budget;
+use crate::formats::sparkplug;
+use crate::value::Value;
 use crate::{Aliases, Input, Statement, payload_as_json};
 
-const SOURCE: &str = "syntax = 'proto3'; import 'google/protobuf/timestamp.proto';
+const SOURCE: &str =
+    "syntax = 'proto3'; import 'google/protobuf/timestamp.proto'; import 'google/protobuf/struct.proto';
+    message Uplink { google.protobuf.Struct object = 1; }
     message Ints { int64 signed = 1; uint64 large = 2; sint32 zigzag = 3; }
     message Misc { bytes raw = 1; float single = 2; google.protobuf.Timestamp at = 3; }
     message Lists { repeated int32 list = 1; map<int32, string> names = 2; }
@@ -44,6 +51,7 @@ fn protobuf_is_decoded_without_loss_and_an_error_names_its_field() {
         Choice 1201610801 => {"mode":"ON"}
         Choice 08091800 => {"some":0,"mode":9}
         Tree 1202080112021002 => {"many":[],"leaf":{"zigzag":0,"signed":1,"large":2}}
+        Uplink 0A1D0A0E0A017412091100000000008035400A0B0A016C120632040A020800 => {"object":{"t":21.5,"l":[null]}}
         Tree 0A03120108 => !the field inner.leaf.signed: a number is damaged
         Choice 1201FF => !the field text: a text is not UTF-8
         Ints 0A00 => !the field signed: it has another type
@@ -58,6 +66,7 @@ fn protobuf_refuses_a_value_that_it_would_change() {
     let table = r#"
         Ints {"large": "18446744073709551615", "signed": 0} => "10FFFFFFFFFFFFFFFFFF01"
         Misc {"at": "1969-12-31T23:59:59.5Z"} => "1A1108FFFFFFFFFFFFFFFFFF011080CAB5EE01"
+        Uplink {"object": {"a": null, "b": [true, "x"]}} => "0A1B0A070A0161120208000A100A0162120B32090A0220010A031A0178"
         Ints {"large": -1} => !the field large: the number is out of its range
         Ints {"signed": 1.5} => !the field signed
         Misc {"single": 1e39} => !the field single: the number is out of its range
@@ -94,19 +103,49 @@ fn cbor_is_decoded_without_loss() {
         A20142FF008101C11A514B67B0 => {"[1]":1363896240,"1":"/wA="}
         BF7F61616162FF9F01FFFF => {"ab":[1]}
         A16161A1616262FF00 => !the field a.b: a text is not UTF-8
+        84C4822018D7C4820203C5822003FA41AAF5C3 => [21.5,300.0,1.5,21.37]
+        C48219270F01 => !beyond the range
+        C48239270F01 => !beyond the range
+        C48101 => !no pair of integers
+        83D855440000AC41D84942FFF9D8454401020304 => [[21.5],[-7],[513,1027]]
+        D84143010203 => !cut off
+        82D81C6161D81D00 => !references to shared values
+        A1A1010203 => !a map cannot be a key
+        A181A003 => !a map cannot be a key
         0101 => !further bytes follow"#;
     check(table, |hex| value_of("cbor_decode(payload)", bytes(hex)));
 }
 
+fn encoded(json: &str) -> Vec<u8> {
+    bytes(value_of("bin2hexstr(spb_encode(json_decode(payload)))", json).trim_matches('"'))
+}
+
+fn metrics(json: &str) -> Vec<u8> {
+    encoded(&format!(r#"{{"metrics": [{json}]}}"#))
+}
+
+/// Returns the list of `spb_metrics` as `NAME=VALUE@TIME`, and the number of unknown metrics.
+fn readings(birth: Option<&[u8]>, data: &[u8]) -> (String, u64) {
+    let (topic, budget) = (Topic::parse("spBv1.0/g/NDATA/n"), &mut Budget::new(0));
+    let aliases = |_: &str| birth.map(|birth| Arc::new(Aliases::of_birth(birth).unwrap()));
+    let (payload, unknown) = sparkplug::decode(topic, data, aliases, budget).unwrap();
+    let Value::Array(all) = sparkplug::flatten(payload, budget).unwrap() else { panic!("it is a list") };
+    let line = |metric: &Value<'_>| {
+        let [name, value, time] = ["name", "value", "timestamp"].map(|key| metric.get(key).map(Value::to_json));
+        let time = time.map(|time| format!("@{time}")).unwrap_or_default();
+        format!("{}={}{time}", name.unwrap_or_default().trim_matches('"'), value.unwrap_or_default())
+    };
+    (Vec::from_iter(all.iter().map(line)).join(" "), unknown)
+}
+
 #[test]
 fn a_metric_gets_the_name_and_the_type_of_its_birth() {
-    let encoded = |json: &str| bytes(value_of("bin2hexstr(spb_encode(json_decode(payload)))", json).trim_matches('"'));
-    let birth = encoded(r#"{"metrics": [{"name": "depth", "alias": 4, "datatype": 2, "value": -7}]}"#);
-    let data = encoded(r#"{"metrics": [{"alias": 4, "int_value": 65535}, {"alias": 5, "is_null": true}]}"#);
+    let birth = metrics(r#"{"name": "depth", "alias": 4, "datatype": 2, "value": -7}"#);
+    let data = metrics(r#"{"alias": 4, "int_value": 65535}, {"alias": 5, "is_null": true}"#);
     let shown = |topic, payload| {
         let aliases = |certificate: &str| {
             assert_eq!(certificate, "$sparkplug/certificates/spBv1.0/g/DBIRTH/n/d");
-            Some(Arc::new(Aliases::of_birth(&birth)))
+            Some(Arc::new(Aliases::of_birth(&birth).unwrap()))
         };
         payload_as_json(&Default::default(), topic, payload, aliases).map(Result::unwrap)
     };
@@ -115,15 +154,114 @@ fn a_metric_gets_the_name_and_the_type_of_its_birth() {
     assert!(shown("spBv1.0/g/DBIRTH/n/d", &birth).unwrap().contains(r#""value":-7"#));
     assert_eq!(shown("other", &data), None);
     assert_eq!(bytes(value_of("bin2hexstr(spb_encode(spb_decode(payload)))", &birth).trim_matches('"')), birth);
+}
 
-    let arrays = r#"
-        23 6KA= => [-24344]
-        32 AwAAAKA= => [true,false,true]
-        33 YQBiYwA= => ["a","bc"]
-        23 6A== => "6A==""#;
-    check(arrays, |case| {
-        let (datatype, raw) = case.split_once(' ').unwrap();
-        let payload = encoded(&format!(r#"{{"metrics": [{{"datatype": {datatype}, "bytes_value": "{raw}"}}]}}"#));
-        value_of("map_get('value', nth(1, map_get('metrics', spb_decode(payload))))", payload)
+#[test]
+fn members_of_templates_get_their_paths_signs_and_times() {
+    let birth = metrics(
+        r#"{"name": "_types_/M", "datatype": 19, "value": {"is_definition": true, "metrics": [{"name": "C", "datatype": 3}]}},
+        {"name": "C", "alias": 1, "datatype": 7, "value": 5},
+        {"name": "Motor", "alias": 2, "datatype": 19, "value": {"metrics": [{"name": "C", "alias": 3, "datatype": 3, "value": 5}]}}"#,
+    );
+    assert_eq!(readings(None, &birth), ("C=5 Motor/C=5".into(), 0));
+    let data = encoded(
+        r#"{"timestamp": 9, "metrics": [{"alias": 1, "int_value": 4294967289}, {"alias": 2, "timestamp": 8, "template_value":
+        {"metrics": [{"name": "C", "int_value": 4294967289}, {"alias": 3, "timestamp": 7, "int_value": 4294967288}]}}]}"#,
+    );
+    assert_eq!(readings(Some(&birth), &data), ("C=4294967289@9 Motor/C=-7@8 Motor/C=-8@7".into(), 0));
+    assert_eq!(readings(None, &data), ("=@9 =@8 =@7".into(), 4));
+}
+
+#[test]
+fn a_value_is_right_by_its_datatype_or_absent() {
+    let table = r#"
+        "datatype": 1, "int_value": 249 => m=-7
+        "datatype": 1, "int_value": 4294967289 => m=-7
+        "datatype": 1, "int_value": 300 => m=
+        "datatype": 5, "int_value": 300 => m=
+        "datatype": 7, "long_value": 4294967289 => m=4294967289
+        "datatype": 9, "int_value": 1 => m=
+        "int_value": 1 => m=
+        "bytes_value": "6KA=" => m=
+        "double_value": 1.5 => m=1.5
+        "datatype": 17, "bytes_value": "6KA=" => m="6KA="
+        "datatype": 23, "bytes_value": "6KA=" => m=[-24344]
+        "datatype": 32, "bytes_value": "AwAAAKA=" => m=[true,false,true]
+        "datatype": 33, "bytes_value": "YQBiYwA=" => m=["a","bc"]
+        "datatype": 23, "bytes_value": "6A==" => m="#;
+    check(table, |fields| {
+        let (line, unknown) = readings(None, &metrics(&format!(r#"{{"name": "m", {fields}}}"#)));
+        assert_eq!(unknown, u64::from(line == "m="), "{fields}");
+        line
     });
+}
+
+#[test]
+fn sparkplug_encodes_a_value_as_it_is_or_refuses_it() {
+    let table = r#"
+        1 -128 => -128
+        1 128 => !out of its range
+        2 40000 => !out of its range
+        3 3000000000 => !out of its range
+        4 -9223372036854775808 => -9223372036854775808
+        5 -1 => !out of its range
+        6 65536 => !out of its range
+        8 18446744073709551615 => 18446744073709551615
+        3 1.5 => !an integer
+        22 [-1,127] => [-1,127]
+        22 [128] => !out of its range
+        22 7 => !an array
+        30 [21.37] => [21.37]
+        32 [true,false,false,false,false,false,false,false,true] => [true,false,false,false,false,false,false,false,true]
+        33 ["a",""] => ["a",""]
+        0 1 => !needs a `datatype`"#;
+    check(table, |case| {
+        let (datatype, value) = case.split_once(' ').unwrap();
+        let json = format!(r#"{{"metrics": [{{"datatype": {datatype}, "value": {value}}}]}}"#);
+        value_of("map_get('value', nth(1, spb_metrics(spb_encode(json_decode(payload)))))", json)
+    });
+}
+
+#[test]
+fn properties_parameters_and_cells_have_values() {
+    for part in [
+        r#""properties": {"keys": ["engLow"], "values": [{"type": 3, "value": -40}]}"#,
+        r#""properties": {"values": [{"type": 20, "propertyset_value": {"values": [{"type": 3, "value": -40}]}}]}"#,
+        r#""template_value": {"parameters": [{"type": 3, "value": -40}]}"#,
+        r#""dataset_value": {"types": [12, 3], "rows": [{"elements": [{"value": "a"}, {"value": -40}]}]}"#,
+    ] {
+        let shown = value_of("spb_decode(payload)", metrics(&format!("{{{part}}}")));
+        assert!(shown.contains(r#""value":-40"#) && shown.contains(r#""int_value":4294967256"#), "{shown}");
+    }
+}
+
+#[test]
+fn a_birth_names_its_metrics_although_a_text_is_latin_1() {
+    let mut birth = metrics(r#"{"name": "C", "alias": 1, "datatype": 3, "metadata": {"description": "~C"}}"#);
+    *birth.iter_mut().find(|byte| **byte == b'~').unwrap() = 0xB0;
+    assert_eq!(readings(Some(&birth), &metrics(r#"{"alias": 1, "int_value": 7}"#)).0, "C=7");
+}
+
+#[test]
+fn a_compressed_payload_is_unpacked() {
+    let compressed = |function: &str, algorithm: &str, inner: &[u8]| {
+        let body = value_of(&format!("base64_encode({function}(payload))"), inner);
+        let metric = format!(r#"{{"name": "algorithm", "string_value": "{algorithm}"}}"#);
+        let metric = if algorithm.is_empty() { "" } else { &metric };
+        encoded(&format!(r#"{{"uuid": "SPBV1.0_COMPRESSED", "body": {body}, "metrics": [{metric}]}}"#))
+    };
+    let birth = metrics(r#"{"name": "C", "alias": 1, "datatype": 3}"#);
+    let data = metrics(r#"{"alias": 1, "int_value": 4294967289}"#);
+    for (function, algorithm) in [("gzip", "GZIP"), ("zip_compress", "deflate"), ("zip_compress", "")] {
+        let [birth, data] = [&birth, &data].map(|it| compressed(function, algorithm, it));
+        assert_eq!(readings(Some(&birth), &data).0, "C=-7");
+    }
+    let twice = compressed("gzip", "GZIP", &compressed("gzip", "GZIP", &data));
+    for (payload, cause) in [
+        (compressed("gzip", "LZ4", &data), "neither"),
+        (compressed("gzip", "", &data), "the compressed body"),
+        (twice, "twice"),
+    ] {
+        assert!(value_of("spb_decode(payload)", payload).contains(cause), "{cause}");
+    }
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
-use schemas::{Field, FieldType, Message, Messages, Shape};
+use schemas::{Field, FieldType, Message, Messages, Shape, StandardType};
 
 use super::wire_type;
 use crate::dates::timestamp_text;
@@ -96,6 +96,7 @@ impl<'r> Reader<'r, '_> {
         let bits = match (kind, wire_type(kind)) {
             (FieldType::Message(at), _) => return self.message(at, delimited(rest)?, depth),
             (FieldType::String, _) => return text(delimited(rest)?),
+            (FieldType::LooseString, _) => return delimited(rest).map(Value::from),
             (FieldType::Bytes, _) => return delimited(rest).map(base64),
             (_, WireType::Varint) => varint(rest)?,
             (_, WireType::ThirtyTwoBit) => u32::from_le_bytes(fixed(rest)?).into(),
@@ -122,7 +123,7 @@ impl<'r> Reader<'r, '_> {
                 let found = values.get(values.partition_point(|it| it.0 < number)).filter(|it| it.0 == number);
                 found.map_or(Value::Int(number.into()), |(_, name)| name.as_str().into())
             }
-            FieldType::String | FieldType::Bytes | FieldType::Message(_) => "".into(),
+            FieldType::String | FieldType::LooseString | FieldType::Bytes | FieldType::Message(_) => "".into(),
         }
     }
 
@@ -148,13 +149,21 @@ impl<'r> Reader<'r, '_> {
             *slot = finished.map_err(|fault| fault.within(&field.name))?;
         }
         members.retain(|(_, value)| !matches!(value, Value::Missing));
-        if message.is_timestamp
-            && let [(_, Value::Int(nanos)), (_, Value::Int(seconds))] = members[..]
-            && let Some(text) = timestamp_text(seconds, nanos)
-        {
-            return Ok(text);
+        if let Some(value) = message.standard.and_then(|standard| json_form(standard, &mut members)) {
+            return Ok(value);
         }
         Ok(Value::Object(Object::from_sorted(members)))
+    }
+}
+
+fn json_form<'r>(standard: StandardType, members: &mut Members<'r>) -> Option<Value<'r>> {
+    match (standard, &mut members[..]) {
+        (StandardType::Timestamp, [(_, Value::Int(nanos)), (_, Value::Int(seconds))]) => {
+            timestamp_text(*seconds, *nanos)
+        }
+        (StandardType::Timestamp, _) => None,
+        (_, [(name, only)]) if **name != *b"null_value" => Some(std::mem::take(only)),
+        _ => Some(Value::Null),
     }
 }
 

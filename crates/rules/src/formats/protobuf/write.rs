@@ -1,12 +1,13 @@
 //! Encodes an object as a message. It takes all that `read` gives, and an integer or an enum also as a number in a text.
 
 use prost::encoding::{WireType, encode_key, encode_varint};
-use schemas::{Field, FieldType, Messages, Shape};
+use schemas::{Field, FieldType, Message, Messages, Shape, StandardType};
 
 use super::wire_type;
 use crate::dates::timestamp_nanos;
 use crate::fault::{Budget, Fault};
-use crate::formats::{Outcome, deeper, from_base64, invalid, to_float};
+use crate::formats::number::Number;
+use crate::formats::{Outcome, deeper, from_base64, invalid};
 use crate::value::Value;
 
 const NANOS: i128 = 1_000_000_000;
@@ -27,12 +28,32 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     fn message(&mut self, at: usize, value: &Value<'_>, depth: usize) -> Outcome<Vec<u8>> {
-        let (message, inner, mut out) = (&self.types.all[at], deeper(depth)?, Vec::new());
-        if let Some(text) = value.as_bytes().filter(|_| message.is_timestamp) {
-            let nanos = timestamp_nanos(text).ok_or_else(|| value.type_error("a time of RFC 3339"))?;
-            let parts = [("seconds", nanos.div_euclid(NANOS).into()), ("nanos", nanos.rem_euclid(NANOS).into())];
-            return self.message(at, &Value::object(parts), depth);
-        }
+        let message = &self.types.all[at];
+        let Some(standard) = message.standard else { return self.fields(message, value, depth) };
+        let field = match (standard, value) {
+            (StandardType::Timestamp, Value::Text(text)) => {
+                let nanos = timestamp_nanos(text).ok_or_else(|| value.type_error("a time of RFC 3339"))?;
+                let parts = [("seconds", nanos.div_euclid(NANOS).into()), ("nanos", nanos.rem_euclid(NANOS).into())];
+                return self.fields(message, &Value::object(parts), depth);
+            }
+            (StandardType::Timestamp, _) => return self.fields(message, value, depth),
+            (StandardType::Value, Value::Missing | Value::Null) => {
+                return self.fields(message, &Value::object([("null_value", Value::Int(0))]), depth);
+            }
+            (StandardType::Struct, _) => "fields",
+            (StandardType::ListValue, _) => "values",
+            (StandardType::Value, Value::Bool(_)) => "bool_value",
+            (StandardType::Value, Value::Text(_)) => "string_value",
+            (StandardType::Value, Value::Array(_)) => "list_value",
+            (StandardType::Value, Value::Object(_)) => "struct_value",
+            (StandardType::Value, _) => "number_value",
+        };
+        value.charge(self.budget)?;
+        self.fields(message, &Value::object([(field, value.as_borrowed())]), depth)
+    }
+
+    fn fields(&mut self, message: &Message, value: &Value<'_>, depth: usize) -> Outcome<Vec<u8>> {
+        let (inner, mut out) = (deeper(depth)?, Vec::new());
         let Value::Object(object) = value else { return Err(value.type_error("an object").into()) };
         self.budget.spend_steps(8 * (message.fields.len() + object.iter().len()))?;
         let is_unknown = |key: &[u8]| message.fields.binary_search_by(|it| it.name.as_bytes().cmp(key)).is_err();
@@ -42,7 +63,11 @@ impl Writer<'_> {
         }
         let mut chosen = std::collections::BTreeSet::new();
         for field in message.numbers.iter().map(|(_, index)| &message.fields[*index]) {
+            let has_null = matches!(field.kind, FieldType::Message(at) if self.types.all[at].standard == Some(StandardType::Value));
             let written = match (object.get(field.name.as_bytes()), field.shape) {
+                (Some(Value::Null), Shape::Implicit | Shape::Optional) if has_null => {
+                    self.field(field, &Value::Null, inner, &mut out)
+                }
                 (None | Some(Value::Missing | Value::Null), Shape::Required) => invalid("it is required, and missing"),
                 (None | Some(Value::Missing | Value::Null), _) => Ok(()),
                 (_, Shape::OneOf(group)) if !chosen.insert(group) => invalid("another field of its oneof has a value"),
@@ -93,6 +118,7 @@ impl Writer<'_> {
         let bytes = match kind {
             FieldType::Message(at) => self.message(at, value, depth)?,
             FieldType::String => value.as_str().ok_or_else(|| value.type_error("a text in UTF-8"))?.into(),
+            FieldType::LooseString => value.as_bytes().ok_or_else(|| value.type_error("a text"))?.into(),
             FieldType::Bytes => from_base64(value)?,
             _ => {
                 let bits = self.bits(kind, value)?;
@@ -109,13 +135,10 @@ impl Writer<'_> {
     }
 
     fn bits(&mut self, kind: FieldType, value: &Value<'_>) -> Result<u64, Fault> {
-        let zigzag = |number: i64| (number << 1 ^ number >> 63) as u64;
+        let zigzag = |bits: u64| bits << 1 ^ (bits as i64 >> 63) as u64;
         Ok(match kind {
-            FieldType::Double => to_float(value)?.to_bits(),
-            FieldType::Float => {
-                let (exact, single) = to_float(value).map(|it| (it, it as f32))?;
-                (single.is_finite() == exact.is_finite()).then_some(single.to_bits().into()).ok_or_else(out_of_range)?
-            }
+            FieldType::Double => Number::Float(8).bits(value)?,
+            FieldType::Float => Number::Float(4).bits(value)?,
             FieldType::Bool => match (value, value.as_str()) {
                 (Value::Bool(true), _) | (_, Some("true")) => 1,
                 (Value::Bool(false), _) | (_, Some("false")) => 0,
@@ -126,28 +149,14 @@ impl Writer<'_> {
                 let found = self.types.enums[at].iter().find(|(_, name)| value.as_str() == Some(name));
                 found.ok_or_else(|| Fault::new("its enum has no such value"))?.0 as u64
             }
-            FieldType::Int32 | FieldType::Sfixed32 | FieldType::Enum(_) => integer::<i32>(value)? as u64,
-            FieldType::Int64 | FieldType::Sfixed64 => integer::<i64>(value)? as u64,
-            FieldType::Uint32 | FieldType::Fixed32 => integer::<u32>(value)?.into(),
-            FieldType::Sint32 => zigzag(integer::<i32>(value)?.into()),
-            FieldType::Sint64 => zigzag(integer(value)?),
-            _ => integer(value)?,
+            FieldType::Int32 | FieldType::Sfixed32 | FieldType::Enum(_) => Number::Signed(4).bits(value)?,
+            FieldType::Int64 | FieldType::Sfixed64 => Number::Signed(8).bits(value)?,
+            FieldType::Uint32 | FieldType::Fixed32 => Number::Unsigned(4).bits(value)?,
+            FieldType::Sint32 => zigzag(Number::Signed(4).bits(value)?),
+            FieldType::Sint64 => zigzag(Number::Signed(8).bits(value)?),
+            _ => Number::Unsigned(8).bits(value)?,
         })
     }
-}
-
-fn integer<T: TryFrom<i128>>(value: &Value<'_>) -> Result<T, Fault> {
-    let number = match value {
-        Value::Int(it) => i128::from(*it),
-        Value::BigInt(it) => i128::try_from(&**it).unwrap_or(i128::MAX),
-        Value::Float(it) if it.fract() == 0.0 => *it as i128,
-        _ => value.as_str().and_then(|text| text.parse().ok()).ok_or_else(|| value.type_error("an integer"))?,
-    };
-    T::try_from(number).map_err(|_| out_of_range())
-}
-
-fn out_of_range() -> Fault {
-    Fault::new("the number is out of its range")
 }
 
 fn put_delimited(bytes: &[u8], out: &mut Vec<u8>) {
