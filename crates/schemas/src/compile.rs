@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 use prost_reflect::{Cardinality, DescriptorPool, FieldDescriptor, Kind, MessageDescriptor, Syntax};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
@@ -12,6 +13,10 @@ pub const FILES_MAX: usize = 32;
 pub const SOURCE_BYTES_MAX: usize = 256 << 10;
 /// The compiler recurses on brackets and on the parts of a name.
 const NESTING_MAX: usize = 64;
+/// The compiler copies the full name of a type for each of its members.
+const NAME_BYTES_MAX: usize = 512;
+/// The compiler follows each path through public imports, and the paths can double with two more imports.
+const PUBLIC_IMPORTS_MAX: usize = 32;
 
 struct Uploaded(BTreeMap<String, String>);
 
@@ -38,10 +43,36 @@ pub(crate) fn compile(files: &BTreeMap<String, String>) -> Result<Messages, Stri
             return Err(format!("{name}:{line}: brackets or names are nested deeper than {NESTING_MAX} levels"));
         }
     }
+    check_work(files)?;
     let mut compiler = protox::Compiler::with_file_resolver(Uploaded(files.clone()));
     // Only its debug form has the place.
     compiler.open_files(files.keys()).map_err(|error| explain(format!("{error:?}")))?;
     tables(&compiler.descriptor_pool(), files)
+}
+
+/// Refuses files for which the compiler would need far more than their size. It reports the mistakes of syntax itself.
+fn check_work(files: &BTreeMap<String, String>) -> Result<(), String> {
+    let (resolver, mut public_imports) = (Uploaded(files.clone()), 0);
+    for file in files.keys().filter_map(|name| resolver.open_file(name).ok()) {
+        let (name, parsed) = (file.name(), file.file_descriptor_proto());
+        public_imports += parsed.public_dependency.len();
+        if longest_full_name(parsed) > NAME_BYTES_MAX {
+            return Err(format!("{name}: the name of a type, with its package, has more than {NAME_BYTES_MAX} bytes"));
+        } else if public_imports > PUBLIC_IMPORTS_MAX {
+            return Err(format!("{name}: a schema has at most {PUBLIC_IMPORTS_MAX} public imports"));
+        }
+    }
+    Ok(())
+}
+
+fn longest_full_name(file: &FileDescriptorProto) -> usize {
+    fn of_message(message: &DescriptorProto) -> usize {
+        let inner =
+            message.nested_type.iter().map(of_message).chain(message.enum_type.iter().map(|it| it.name().len()));
+        message.name().len() + inner.max().map_or(0, |len| 1 + len)
+    }
+    let others = file.enum_type.iter().map(|it| it.name()).chain(file.service.iter().map(|it| it.name()));
+    file.package().len() + 1 + file.message_type.iter().map(of_message).chain(others.map(str::len)).max().unwrap_or(0)
 }
 
 /// Replaces two messages of the compiler that mislead.
@@ -206,6 +237,22 @@ mod tests {
             let error = outcome(&[("m.proto", source)]).unwrap_err();
             assert!(error.starts_with("m.proto:1:") && error.contains(cause), "{error}");
         }
+    }
+
+    #[test]
+    fn long_names_and_many_public_imports_are_refused_before_the_compiler_multiplies_them() {
+        for form in ["package @; message M {}", "message M { message @ {} }", "enum @ { A = 0; }", "service @ {}"] {
+            let with_length = |len| outcome(&[("m.proto", &form.replace('@', &"N".repeat(len)))]);
+            assert!(
+                with_length(500).is_ok() && with_length(512).unwrap_err().contains("more than 512 bytes"),
+                "{form}"
+            );
+        }
+        let chain = |count: usize| {
+            let imports = |own| String::from_iter((0..own).map(|earlier| format!("import public '{earlier}.proto';")));
+            compile(&(0..count).map(|own| (format!("{own}.proto"), imports(own))).collect())
+        };
+        assert!(chain(8).is_ok() && chain(32).unwrap_err().contains("at most 32 public imports"));
     }
 
     #[test]
