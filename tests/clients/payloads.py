@@ -16,6 +16,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from payloads_pb2 import All
 
 COUNT = 500
+SINGLE_MAX = 3.4028234663852886e38
 rng = random.Random(int(sys.argv[2]))
 answers: "queue.Queue[bytes]" = queue.Queue()
 client = mqtt.Client()
@@ -126,6 +127,16 @@ def seeded_item(depth: int) -> Any:
     return rng.choice(kinds)()
 
 
+def is_same(found: Any, value: Any) -> bool:
+    """A float that was sent with 32 bits may come as another decimal with those bits."""
+    if isinstance(value, dict):
+        return found.keys() == value.keys() and all(is_same(found[key], item) for key, item in value.items())
+    if isinstance(value, list):
+        return all(is_same(*pair) for pair in zip(found, value, strict=True))
+    is_single = isinstance(value, float) and b"\xfa" + struct.pack(">f", max(-SINGLE_MAX, min(value, SINGLE_MAX))) == cbor2.dumps(value, canonical=True)
+    return bool(found == value or (is_single and struct.pack("f", found) == struct.pack("f", value)))
+
+
 for _ in range(COUNT):
     # Two messages in a row are merged.
     payload = b"".join(seeded_message(2).SerializeToString() for _ in range(rng.randint(1, 2)))
@@ -135,6 +146,7 @@ for _ in range(COUNT):
 
     item = [seeded_item(3)]
     payload = cbor2.dumps(item, canonical=rng.random() < 0.5)
-    assert json.loads(ask("cbor/json", payload)) == plain(item), payload.hex()
-    assert cbor2.loads(bytes.fromhex(ask("cbor/again", payload).decode())) == plain(item), payload.hex()
+    values = json.loads(ask("cbor/json", payload))
+    assert is_same(values, plain(item)), payload.hex()
+    assert cbor2.loads(bytes.fromhex(ask("cbor/again", payload).decode())) == values, payload.hex()
 print(f"ok: {COUNT} messages of each format")

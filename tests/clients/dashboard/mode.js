@@ -80,6 +80,6 @@ await step("an archive is uploaded, and downloaded unchanged", async () => {
   await open("backups");
   const [chooser] = await Promise.all([page.waitForEvent("filechooser"), click("Upload a file")]);
   await chooser.setFiles(archive);
-  const [download] = await Promise.all([page.waitForEvent("download"), click("Download", row("backup.tar.gz"))]);
+  const [download] = await Promise.all([page.waitForEvent("download"), row("backup.tar.gz").getByRole("link", { name: "Download" }).click()]);
   assert.deepEqual(readFileSync(await download.path()), readFileSync(archive));
 });

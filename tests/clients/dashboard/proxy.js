@@ -87,7 +87,7 @@ await step("files of several megabytes go up and come down", async () => {
   await open("backups");
   const [chooser] = await Promise.all([page.waitForEvent("filechooser"), click("Upload a file")]);
   await chooser.setFiles({ name: "large.json", mimeType: "application/json", buffer: Buffer.from(backup) });
-  const [download] = await Promise.all([page.waitForEvent("download"), click("Download", row("large.json"))]);
+  const [download] = await Promise.all([page.waitForEvent("download"), row("large.json").getByRole("link", { name: "Download" }).click()]);
   assert.ok(readFileSync(await download.path(), "utf8") === backup);
   await act("Delete", row("large.json"));
 });
