@@ -8,7 +8,7 @@ await step("a stream is created, after a mistake", async () => {
   await open("streams");
   await click("Create a stream");
   await submit({ name: "meters", filter: "dev/#", max_age: "7" });
-  await shows("a time of whole seconds");
+  await shows("needs a unit, such as 7s, 7h or 7d");
   await confirm({ max_age: "2d" });
   await act("Change", row("meters"), { max_bytes: "5MB" });
   await row("meters", "2d · 5MB").waitFor();

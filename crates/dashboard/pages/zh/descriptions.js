@@ -1164,8 +1164,7 @@ export const descriptions = {
   "Writes users, ACL rules, bans, accounts, rules, resources, retained messages and the settings of the cluster to a file in data/backup. It lacks sessions, and the messages of queues, streams and buffers. ?retained=false leaves the retained messages out.":
     "把用户、访问规则、封禁、账号、规则、资源、保留消息和集群级配置写入 data/backup 中的文件。不含会话，也不含队列、消息流和缓冲区中的消息。带 ?retained=false 时不含保留消息。",
   "Lists the files of exports of all running nodes, the oldest first.": "列出所有运行中节点的导出文件，最早的在前。",
-  "Returns the text of a file of this node.": "返回本节点某文件的内容。",
-  "Stores a file on this node. Fields: file (its text), filename.": "在本节点保存文件。字段：file（内容）、filename。",
+  "Returns the text of a file of this node. With ?raw=true the answer is the file itself.": "返回本节点某文件的内容。使用 ?raw=true 时，响应即文件本身。",
   "Deletes a file of this node.": "删除本节点的文件。",
   "Lists the ways in which strangers would get in if the node loaded this plugin now.":
     "列出节点此刻加载该插件后，未经授权者可借以接入的途径。",
@@ -1207,8 +1206,8 @@ export const descriptions = {
   "Returns the last answer of an LwM2M device of a node to a command.": "返回某个节点的 LwM2M 设备对某条命令的最近一次应答。",
   "Bans a client id, user name, address, network or regular expression, and ends its sessions. Fields: as (clientid, username, peerhost, peerhost_net, clientid_re, username_re), who, until, by, reason.":
     "封禁客户端 ID、用户名、地址、网段或正则表达式，并结束其会话。字段：as（clientid、username、peerhost、peerhost_net、clientid_re、username_re）、who、until、by、reason。",
-  "Stores a file on this node. Fields: file (its text), filename, and encoding (base64) for an archive.":
-    "在本节点保存文件。字段：file（文件内容）、filename，归档文件还需 encoding（base64）。",
+  "Stores a file on this node. Fields: file (its text), filename, and encoding (base64) for an archive. With ?raw=true&filename=NAME the body is the file itself.":
+    "在本节点保存文件。字段：file（文件内容）、filename，归档文件还需 encoding（base64）。使用 ?raw=true&filename=NAME 时，请求体即文件本身。",
   "Lists the client ids that have a password. Filters: clientid, _like_clientid, group.":
     "列出设有密码的客户端 ID。筛选条件：clientid、_like_clientid、group。",
   "Changes the password of a client id. Fields: password, is_superuser.": "修改客户端 ID 的密码。字段：password、is_superuser。",
@@ -1629,27 +1628,27 @@ export const descriptions = {
     "声明一个队列。字段：name、filter、ack_timeout、max_deliveries、max_jobs、max_bytes、allow_clean。",
   "Returns a declared queue.": "返回一个声明的队列。",
   "Changes the given limits of a declared queue.": "修改声明的队列的指定限额。",
-  "Deletes a declared queue with its waiting jobs and dead letters.": "删除声明的队列及其等待中的任务和死信。",
+  "Deletes a declared queue. With jobs or dead letters it needs `yes=true`.": "删除声明的队列。有任务或死信时需要 `yes=true`。",
   "Lists the dead letters, the oldest first. `after` is the id of the last one of the previous page.":
     "列出死信，最旧的在前。`after` 是上一页最后一条的 id。",
   "Makes all dead letters jobs again, or that of `id`.": "将全部死信或 `id` 指定的死信重新变为任务。",
-  "Deletes all dead letters, or that of `id`.": "删除全部死信或 `id` 指定的死信。",
+  "Deletes all dead letters, or that of `id`. It needs `yes=true`.": "删除全部死信或 `id` 指定的死信。需要 `yes=true`。",
   "Lists the streams with their sizes.": "列出消息流及其大小。",
   "Creates a stream. Fields: name, filter, max_age, max_bytes, overflow.":
     "创建消息流。字段：name、filter、max_age、max_bytes、overflow。",
   "Returns a stream.": "返回一个消息流。",
-  "Changes the given limits of a stream. Lower ones delete its oldest messages.":
-    "修改消息流的指定限额。降低限额会删除其最旧的消息。",
-  "Deletes a stream with its messages.": "删除消息流及其消息。",
-  "Reads the messages of a filter. `from` and `until` are microseconds since 1970, or ages such as `-2h`.":
-    "读取某个过滤器的消息。`from` 和 `until` 是自 1970 年起的微秒数，或 `-2h` 这样的时长。",
+  "Changes the given limits of a stream. If that deletes messages, it needs `yes=true`.":
+    "修改消息流的指定限额。若因此删除消息，则需要 `yes=true`。",
+  "Deletes a stream. With messages it needs `yes=true`.": "删除消息流。有消息时需要 `yes=true`。",
+  "Reads the messages of a filter. `from` and `until` are times such as `-2h` or `2027-01-31T12:00:00Z`, or positions.":
+    "读取某个过滤器的消息。`from` 和 `until` 是 `-2h` 或 `2027-01-31T12:00:00Z` 这样的时间，或位置。",
   "Lists the schemas of payloads, without the texts of their files.": "列出载荷的 Schema，不含其文件内容。",
   "Creates a schema. Fields: name, type, files, message, topic.": "创建 Schema。字段：name、type、files、message、topic。",
   "Returns a schema with its files.": "返回一个 Schema 及其文件。",
   "Replaces the given fields of a schema.": "替换 Schema 的指定字段。",
   "Deletes a schema that no rule names.": "删除未被任何规则引用的 Schema。",
-  "Returns the settings, tenants, users, ACL rules, bans, accounts, API keys, resources and rules of the cluster, without secrets.":
-    "返回集群的配置、租户、用户、ACL 规则、黑名单、账号、API 密钥、资源和规则，不含机密。",
+  "Returns the settings, tenants, users, ACL rules, bans, accounts, API keys, resources, rules, queues, streams and schemas of the cluster, without secrets.":
+    "返回集群的配置、租户、用户、ACL 规则、黑名单、账号、API 密钥、资源、规则、队列、消息流和 Schema，不含机密。",
   "Checks a manifest, and makes the cluster match it. Fields: name, manifest, dry_run, prune, yes.":
     "检查清单，并使集群与之一致。字段：name、manifest、dry_run、prune、yes。",
   "Ends the ownership of a set. Its entries stay.": "结束一组文件的所有权，其条目保留。",

@@ -130,8 +130,11 @@ impl Checked for Resource {
             }
             check_resource(&mut trial, &draft.environment).map_err(at("config"))?;
         }
-        draft.refuse_mistake(|| warnings::refuse_resource_mistakes(self, earlier)).map_err(at("config"))?;
-        Ok([warnings::for_resource(self), draft.tables.takeover_warnings(self)].concat())
+        // The parameters that a source takes from its connection are judged there.
+        let mut own = self.clone();
+        own.collapse();
+        draft.refuse_mistake(|| warnings::refuse_resource_mistakes(&own, earlier)).map_err(at("config"))?;
+        Ok([warnings::for_resource(&own), draft.tables.takeover_warnings(self)].concat())
     }
 }
 
