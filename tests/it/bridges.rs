@@ -269,7 +269,8 @@ fn refused_messages_become_dead_letters_and_a_hanging_broker_loses_none() {
             count.to_string()
         );
         bridges(&node, "dead-letters b").has(cause).has("  largelarge");
-        node.ctl(&["buffers", "dead-letters", "bridge:b"]).has(cause).has("t/open  largelarge");
+        let letters = node.ctl(&["buffers", "dead-letters", "bridge:b"]).has(cause).rows();
+        assert!(letters.iter().any(|row| row[3] == "t/open" && row[4].starts_with("largelarge")), "{letters:?}");
         bridges(&node, "dead-letters b delete --yes").ok();
     }
     reload(&node, &lines("b", node.port(6), "forwards = t/#; retry_interval = 1s"));

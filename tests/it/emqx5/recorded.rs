@@ -118,6 +118,8 @@ fn the_recorded_calls_get_the_same_status_and_fields() {
         let (method, path) = call.split_once(' ').unwrap();
         let body = if body == "-" { String::new() } else { body.replace("http://127.0.0.1:8099", &service.url) };
         let path = path.replace("nodes/emqx", &format!("nodes/{}", node.name.trim_end_matches("@127.0.0.1")));
+        // A message waits for this client, so its end needs consent here.
+        let path = if call == "DELETE clients/c1" { format!("{path}?yes=true") } else { path };
         let reply = api.send(method, &path, body.as_bytes());
         found.extend(differences(&reply, status, expected).into_iter().map(|difference| (call, difference)));
     }

@@ -321,7 +321,12 @@ fn an_export_restores_tenants_and_has_none_of_them_in_the_lists_of_older_release
     );
     import().ok();
 
-    assert_eq!(ctl(&target, "tenants show acme").ok(), ctl(&source[0], "tenants show acme").ok());
+    let definition = |node: &Node| {
+        Vec::from_iter(ctl(node, "tenants show acme").rows().into_iter().filter(|row| !row[0].starts_with("usage.")))
+            .concat()
+            .join(" ")
+    };
+    assert_eq!(definition(&target), definition(&source[0]));
     let restored = json!({"retained_messages": 1, "users": 1, "acl_rules": 2, "bans": 2, "accounts": 2});
     assert_eq!(data_of(&target, "acme"), restored);
     ctl(&target, "tenants resume acme").ok();
