@@ -1164,7 +1164,8 @@ export const descriptions = {
   "Writes users, ACL rules, bans, accounts, rules, resources, retained messages and the settings of the cluster to a file in data/backup. It lacks sessions, and the messages of queues, streams and buffers. ?retained=false leaves the retained messages out.":
     "把用户、访问规则、封禁、账号、规则、资源、保留消息和集群级配置写入 data/backup 中的文件。不含会话，也不含队列、消息流和缓冲区中的消息。带 ?retained=false 时不含保留消息。",
   "Lists the files of exports of all running nodes, the oldest first.": "列出所有运行中节点的导出文件，最早的在前。",
-  "Returns the text of a file of this node. With ?raw=true the answer is the file itself.": "返回本节点某文件的内容。使用 ?raw=true 时，响应即文件本身。",
+  "Returns the text of a file of this node. With ?raw=true the answer is the file itself.":
+    "返回本节点某文件的内容。使用 ?raw=true 时，响应即文件本身。",
   "Deletes a file of this node.": "删除本节点的文件。",
   "Lists the ways in which strangers would get in if the node loaded this plugin now.":
     "列出节点此刻加载该插件后，未经授权者可借以接入的途径。",
