@@ -330,11 +330,12 @@ fn a_command_deletes_the_buffer_of_a_removed_bridge_or_web_hook() {
     delete("r/a").has("rule").fails();
 
     configure(&nodes[0], "emqx_bridge_mqtt", "");
-    change(&nodes[0], "reload", "emqx_bridge_mqtt").ok();
+    change(&nodes[0], "reload", "emqx_bridge_mqtt").has("stops sending, with waiting records: 3").fails();
+    nodes[0].ctl(&["plugins", "reload", "emqx_bridge_mqtt", "--yes"]).ok();
     nodes[1].ctl(&["buffers", "delete", "bridge:far"]).has("3 records of the buffer bridge:far are deleted").fails();
     assert_eq!(delete("bridge:far").ok(), "Records deleted: 3");
     becomes(json!(3), || replica(&nodes[0])["queued"].clone());
-    change(&nodes[0], "unload", "emqx_web_hook").ok();
+    nodes[0].ctl(&["plugins", "unload", "emqx_web_hook", "--yes"]).ok();
     assert_eq!(delete("web_hook").ok(), "Records deleted: 3");
     becomes(json!(0), || replica(&nodes[0])["queued"].clone());
 

@@ -115,7 +115,7 @@ fn names_each_loss(nodes: &[Node]) {
     for topic in ["t/late/1", "t/job/2"] {
         giver.publish_with(topic, "x", 1, false, vec![(prop::MESSAGE_EXPIRY, prop::u32(1))]);
     }
-    rest(node, "DELETE /clients/kicked", Value::Null);
+    rest(node, "DELETE /clients/kicked?yes=true", Value::Null);
     nodes[0].client("renewed").close();
     for (id, end) in [
         ("full", "full does not get it: its queue was full, and a newer message came"),
@@ -225,7 +225,7 @@ fn a_new_leader_continues_a_trace_and_a_restart_adds_no_step() {
     until("another node leads", || nodes[1..].iter().any(|node| replica(node)["role"] == "leader"));
     nodes[0].start();
     is_healthy(&nodes);
-    rest(&nodes[1], "DELETE /clients/away", Value::Null);
+    rest(&nodes[1], "DELETE /clients/away?yes=true", Value::Null);
     has_way(&nodes[0], "t", &["away does not get it: its session has ended"]);
     for node in &nodes {
         assert_eq!(rest(node, "GET /messages/trace", Value::Null)["untraced_nodes"], json!([nodes[0].name]));
