@@ -224,7 +224,7 @@ fn mistakes_and_paths_from_the_ports_are_refused_with_their_cause() {
         ("set log.error.file other.log", "each node has its own"),
         ("set plugins.enabled emqx_auth_jtw", "emqx_auth_jtw"),
         ("set log.level", "KEY=VALUE"),
-        ("set log.level=info --dryrun", "KEY=VALUE"),
+        ("set log.level=info --dryrun", "the nearest is --dry-run"),
         ("set log.level=", "empty"),
         ("unset log.levl", "Did you mean log.level?"),
         ("remove listener.tcp.externl", "no running node has"),

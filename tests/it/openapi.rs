@@ -307,7 +307,7 @@ DELETE rules/r/dead_letters
 PUT rules/r/reset_metrics
 PUT rules/r {"enabled":false}
 DELETE rules/r
-DELETE resources/web
+DELETE resources/web?yes=true
 DELETE apps/boards
 DELETE users/wall
 DELETE pem-cache
