@@ -289,6 +289,9 @@ pub trait StorageEffects {
     fn await_sessions_stored(&mut self, ticket: Ticket) -> Completion;
 }
 
+/// A function that returns the reason why a sink buffer currently accepts no records (back-pressure), if any.
+pub type BackpressureLookup<'a> = &'a dyn Fn(&replica::Buffer, Option<u64>) -> Option<DropReason>;
+
 /// The features that observe the shard, see [`Event`].
 pub trait ObserverEffects {
     /// Reports an event. The shard may omit the events that [`crate::Shard::select_events`] has not asked for, except refusals,
@@ -310,6 +313,11 @@ pub trait ObserverEffects {
     /// Takes the next *follow-up*: a message that an observer publishes because of an event. `cause` is the connection whose PUBLISH
     /// is being handled.
     fn next_follow_up(&mut self, cause: Option<ConnId>) -> Option<Message>;
+
+    /// Runs the observers of an [`Event::Published`] without effect. Returns its follow-ups, or why a buffer would refuse a record.
+    fn preview_follow_ups(&self, _: &Event<'_>, _: BackpressureLookup<'_>) -> Result<Vec<Message>, DropReason> {
+        Ok(Vec::new())
+    }
 
     /// Calls `take` with the records for sinks that observers have made since the last call.
     fn drain_records(&mut self, take: impl FnMut(&mut replica::Records));

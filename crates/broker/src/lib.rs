@@ -20,8 +20,8 @@ pub use clients::tickets::Tickets;
 pub use cluster::Stamp;
 pub use config::{SessionDurability, Zone};
 pub use effects::{
-    AllowedPackets, Completion, ConnectionEffects, Effects, InterestChange, NodeEffects, ObserverEffects, PeerEffects,
-    Pressure, RetainedWait, RouteSyncScope, StorageEffects, Ticket,
+    AllowedPackets, BackpressureLookup, Completion, ConnectionEffects, Effects, InterestChange, NodeEffects,
+    ObserverEffects, PeerEffects, Pressure, RetainedWait, RouteSyncScope, StorageEffects, Ticket,
 };
 pub use model::access::mountpoint::fill_mountpoint;
 pub use model::delayed::target_topic as delayed_target;

@@ -194,7 +194,7 @@ pub(crate) struct StatusTail {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RoomStatus {
     pub is_disk_nearly_full: bool,
-    /// True if the node expects to give up its replica.
+    /// True if the node expects to give up its replica, or is a guest without room for one.
     pub is_unfit: bool,
     /// From the leader of a placed group: the last entry that a quorum without the receiver has applied.
     pub applied_by_others: Option<(u64, u64)>,

@@ -45,9 +45,14 @@ pub(crate) struct ReplicaProgress {
 const WRITTEN_OFF: u64 = u64::MAX;
 /// The same for a retired member. The entry names no history, so no release compares this number with a log.
 const RETIRED: u64 = u64::MAX - 1;
+/// The same in a second entry, which a replicant has. Release 0.6 reads only the first entry of a node.
+const REPLICANT: u64 = u64::MAX - 2;
 
 impl ReportedProgress {
-    pub fn record_status(&mut self, &Status { group, replica, applied: (_, applied), machine_version, .. }: &Status) {
+    pub fn record_status(
+        &mut self,
+        &Status { group, replica, applied: (_, applied), machine_version, tail, .. }: &Status,
+    ) {
         let new = ReplicaProgress { group, replica, applied, machine_version };
         match self.0.iter_mut().find(|old| old.replica.node() == replica.node()) {
             Some(old) if (old.group, old.replica) == (group, replica) && old.applied != RETIRED => {
@@ -56,6 +61,15 @@ impl ReportedProgress {
             Some(old) => *old = new,
             None => self.0.push(new),
         }
+        match (self.is_replicant(replica.node()), tail.is_replicant) {
+            (false, true) => self.0.push(ReplicaProgress { group: None, applied: REPLICANT, ..new }),
+            (true, false) => self.0.retain(|it| (it.replica.node(), it.applied) != (replica.node(), REPLICANT)),
+            _ => {}
+        }
+    }
+
+    pub fn is_replicant(&self, node: NodeKey) -> bool {
+        self.0.iter().any(|it| (it.replica.node(), it.applied) == (node, REPLICANT))
     }
 
     pub fn progress_of(&self, node: NodeKey) -> Option<&ReplicaProgress> {

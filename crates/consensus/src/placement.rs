@@ -16,6 +16,7 @@ const SAME_GROUPS: Cost = 1 << 50;
 const FEW_MOVES: Cost = 1 << 66;
 const EQUAL_LOAD: Cost = 1 << 82;
 const OTHER_RACKS: Cost = 1 << 98;
+const HAS_ROOM: Cost = 1 << 108;
 /// The cost of a copy, in units of the cost of making a learner a voter.
 const COPY: Cost = 3;
 
@@ -50,6 +51,8 @@ pub(crate) struct GroupView {
     pub voters: Vec<NodeKey>,
     pub learners: Vec<NodeKey>,
     pub leader: Option<NodeKey>,
+    /// The nodes that have no room for a replica. They get one only if no other node can.
+    pub unfit: Vec<NodeKey>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -92,13 +95,14 @@ impl Layout {
             // Nodes of the same rank in their racks get the same groups, and all racks move the same groups first. That keeps
             // the sets of nodes few whose failure stops a group.
             let distance = (places[at] - 8 * (2 * group as Cost + 1)).pow(2) * SAME_TRIPLES + tie_break(group, node);
+            let lack = if view.unfit.contains(&node) { HAS_ROOM } else { 0 };
             if view.voters.contains(&node) {
-                return Some(distance);
+                return Some(lack + distance);
             }
             let moves = if view.learners.contains(&node) { FEW_MOVES } else { COPY * FEW_MOVES };
             let order = (self.groups.len() - group) as Cost * SAME_GROUPS;
             let caution = if is_provisional { OTHER_RACKS << 16 } else { 0 };
-            (state == NodeState::Available).then_some(caution + moves + order + distance)
+            (state == NodeState::Available).then_some(caution + lack + moves + order + distance)
         };
         Problem {
             groups: self.groups.len(),

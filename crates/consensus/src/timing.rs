@@ -100,6 +100,8 @@ pub(crate) const SNAPSHOT_KEEPALIVE_MS: u64 = SNAPSHOT_TIMEOUT_MS / 3;
 pub(crate) const SNAPSHOT_PAUSE_MS: u64 = 250;
 /// Time for which a node without space for a snapshot leaves its sender to the other receivers.
 pub(crate) const DECLINE_MS: u64 = 5_000;
+/// Longest time for which the placement passes over a node that has declined a snapshot.
+pub(crate) const UNFIT_MS: u64 = 600_000;
 
 const _: () = {
     assert!(STOPS_MS < STOP_COPY_MS, "a copy can begin before the voters become fewer");

@@ -1,6 +1,7 @@
 //! Chooses the sessions that a shortage ends first: those that clients with random ids have left behind (ADR 0168).
 
 use std::cmp::Reverse;
+use std::net::IpAddr;
 
 use mqtt::Version;
 
@@ -28,6 +29,10 @@ pub fn count_end(drops: &mut Drops, username: Option<&str>, messages: u64) {
 /// An absent session that [`is_unlimited`], and that no connection has resumed.
 pub struct Candidate<K> {
     user: [u64; 2],
+    /// Its address and the first word of its id. The sessions of a client with random ids have these in common.
+    origin: (IpAddr, u64),
+    /// The number of later sessions of its user and origin, less the spared ones.
+    surplus: usize,
     absent_since: u64,
     bytes: u64,
     key: K,
@@ -35,9 +40,19 @@ pub struct Candidate<K> {
 
 impl<K> Candidate<K> {
     /// `bytes` is the session's use of the scarce resource. All clients of a tenant without a user name are one user.
-    pub fn new(key: K, id: &str, username: Option<&str>, absent_since: u64, bytes: u64) -> Candidate<K> {
-        let user = [mqtt::tenant::of(id), username].map(|name| stable_hash(name.unwrap_or_default().as_bytes()));
-        Candidate { user, absent_since, bytes, key }
+    pub fn new(
+        key: K,
+        id: &str,
+        (username, address): (Option<&str>, IpAddr),
+        absent_since: u64,
+        bytes: u64,
+    ) -> Candidate<K> {
+        let is_word = |word: &&str| word.bytes().all(|it| it.is_ascii_alphabetic());
+        let word =
+            mqtt::tenant::device_name(id).split_once(['-', '_', '/', ':', '.']).map(|(first, _)| first).filter(is_word);
+        let [tenant, user, word] =
+            [mqtt::tenant::of(id), username, word].map(|it| stable_hash(it.unwrap_or_default().as_bytes()));
+        Candidate { user: [tenant, user], origin: (address, word), surplus: 0, absent_since, bytes, key }
     }
 }
 
@@ -59,9 +74,13 @@ impl SizeCap {
     }
 }
 
-/// Takes the oldest session of the user that has most, again and again, until they have `wanted` bytes.
+/// Takes a session of the user that has most, again and again, until they have `wanted` bytes: the oldest of its most frequent origin.
 fn choose<K: Copy>(mut all: Vec<Candidate<K>>, mut wanted: u64, harmless: u64) -> Vec<K> {
-    all.sort_unstable_by_key(|it| (it.user, Reverse(it.absent_since)));
+    all.sort_unstable_by_key(|it| (it.user, it.origin, Reverse(it.absent_since)));
+    for alike in all.chunk_by_mut(|a, b| (a.user, a.origin) == (b.user, b.origin)) {
+        alike.iter_mut().skip(SPARED).zip(1..).for_each(|(it, surplus)| it.surplus = surplus);
+    }
+    all.sort_unstable_by_key(|it| (it.user, it.surplus, Reverse(it.absent_since)));
     let users = all.chunk_by(|a, b| a.user == b.user);
     let mut ranked = Vec::from_iter(users.flat_map(|own| own.iter().enumerate().skip(SPARED)));
     if ranked.iter().map(|(_, it)| it.bytes).sum::<u64>() <= harmless {
@@ -83,7 +102,9 @@ mod tests {
 
     /// Each user has sessions of 10 bytes, which are numbered from the oldest.
     fn sessions(users: &[(&'static str, u64)]) -> Vec<Candidate<(&'static str, u64)>> {
-        let of = |&(user, count)| (0..count).map(move |n| Candidate::new((user, n), "id", Some(user), n, 10));
+        let of = |&(user, count)| {
+            (0..count).map(move |n| Candidate::new((user, n), "id", (Some(user), [0; 4].into()), n, 10))
+        };
         users.iter().flat_map(of).collect()
     }
 
@@ -93,6 +114,18 @@ mod tests {
         assert_eq!(choose(sessions(&users), 20, 0), [("app", 0), ("app", 1)]);
         assert_eq!(choose(sessions(&users), 40, 0)[2..], [("fleet", 0), ("app", 2)]);
         assert_eq!(choose(sessions(&users), u64::MAX, 0).len(), 30 + 32 - 2 * SPARED);
+    }
+
+    #[test]
+    fn older_devices_of_the_same_user_stay_if_their_address_or_the_first_word_of_their_ids_is_another() {
+        let session = |id: String, host, n| Candidate::new(n, &id, (Some("all"), [10, 0, 0, host].into()), n, 10);
+        let chosen = |device: fn(u64) -> (String, u8)| {
+            let devices = (0..20).map(|n| session(device(n).0, device(n).1, n));
+            choose(devices.chain((20..100).map(|n| session(format!("app-{n:x}"), 200, n))).collect(), 500, 0)
+        };
+        assert_eq!(chosen(|n| (format!("app-{n}"), n as u8)), Vec::from_iter(20..70));
+        assert_eq!(chosen(|n| (format!("meter-{n}"), 200)), Vec::from_iter(20..70));
+        assert_eq!(chosen(|n| (format!("app-{n}"), 200)), Vec::from_iter(0..50), "nothing tells them apart");
     }
 
     #[test]

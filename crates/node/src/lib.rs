@@ -44,7 +44,7 @@ pub use records::{RecordKind, RecordMap, RecordSnapshot, RecordStore, RecordWrit
 pub use shard::history::{PastEvent, PastEventKind};
 pub use shard::lanes::LaneMetrics;
 pub use shard::message::{ClientLimitOverride, CongestedClient, FullQueuePolicy, ShardMetrics, TransportDetails};
-pub use shard::observers::{AckHold, BackpressureLookup, Observer};
+pub use shard::observers::{AckHold, Observer};
 pub use shard::rate_limit::RateLimits;
 pub use shard::reviews::MessageReviewStarter;
 pub use shard::traffic::Traffic;

@@ -112,7 +112,8 @@ fn a_buffer_that_stays_full_refuses_messages_until_its_rule_goes() {
     let mut old = node.connect("old").level(Level::V311).open();
     old.send_publish("copied", b"2", 1, true, vec![]);
     assert_eq!(client.publish_burst("t", 3..=7), [0x97; 5]);
-    assert_eq!(old.ended(), None);
+    old.ping();
+    drop(old);
     assert_ne!(api(node, "POST mqtt/publish", json!({"topic": "copied", "payload": "8", "qos": 1}))["code"], 0);
     until("an alarm says why", || has_alarm(node, "messages_refused/buffer_full"));
     assert!(node.retained().iter().all(|line| !line.contains("copied")));
@@ -122,6 +123,54 @@ fn a_buffer_that_stays_full_refuses_messages_until_its_rule_goes() {
     data(node, "DELETE resources/web?yes=true", Value::Null);
     assert_eq!(replica(node)["queued"], 0);
     assert_eq!(watcher.lines_until("end"), [""; 0]);
+}
+
+#[test]
+fn a_publisher_of_mqtt_3_waits_at_a_full_buffer_and_still_receives() {
+    for durability in ["quorum", "memory"] {
+        let node = &crate::node::cluster_with(1, |node| {
+            node.set("mqtt.session_durability", durability);
+            node.set("mqtt.session_quorum_wait", "1s");
+        })[0];
+        let receiver = posting(node, 503, json!({"max_buffer_bytes": "2KB"}));
+        let mut new = node.client("new");
+        until("the buffer is full", || new.publish_with("t", &"x".repeat(500), 1, false, vec![]) == 0x97);
+        let mut old = node.connect("old").level(Level::V311).open();
+        old.subscribe("commands", 2);
+        (1..=3).for_each(|number| _ = old.send_publish("t", number.to_string().as_bytes(), 1, false, vec![]));
+        // The refusal takes as long as a message may wait.
+        for _ in 0..2 {
+            assert_eq!(node.client("later").publish_with("t", "x", 1, false, vec![]), 0x97);
+            new.publish("commands", "open", 2);
+            assert_eq!(old.message().text(), "open");
+            old.subscribe("news", 1);
+        }
+        receiver.answer_with(200);
+        becomes(numbers(1..=3), || taken(&receiver, "old"));
+    }
+}
+
+#[test]
+fn a_publisher_of_mqtt_3_waits_at_a_full_queue_behind_a_republish() {
+    let node = &quorum_with(1, |node| {
+        node.set("zone.external.max_mqueue_len", "2");
+        node.set("zone.external.mqueue_overflow", "refuse");
+    })[0];
+    let copy = json!({"name": "republish", "params": {"target_topic": "t", "target_qos": 1}});
+    data(node, "POST rules", json!({"rawsql": "SELECT * FROM \"in\" WHERE payload != 'other'", "actions": [copy]}));
+    absent(node, "backend", "t", 1);
+    let mut old = node.connect("old").level(Level::V311).open();
+    ["1", "2"].into_iter().for_each(|payload| old.publish("in", payload, 1));
+    until("the alarm has the count", || {
+        has_alarm(node, "(\"backend\" 2/2 messages). A full queue holds its publishers back.")
+    });
+    old.publish("in", "other", 1);
+    ["3", "4"].into_iter().for_each(|payload| _ = old.send_publish("in", payload.as_bytes(), 1, false, vec![]));
+    old.subscribe("news", 1);
+    assert_eq!(node.client("new").publish_with("in", "5", 1, false, vec![]), 0x97);
+    assert_eq!(replica(node)["queued"], 2);
+    let mut backend = resumed(node, "backend");
+    assert_eq!([(); 4].map(|()| backend.message().text().to_owned()), ["1", "2", "3", "4"]);
 }
 
 #[test]

@@ -7,6 +7,15 @@ use crate::disk::with_hanging_syncs;
 use crate::http_api::{API, DASHBOARD, exchange_with, send};
 
 #[test]
+fn the_deletion_of_a_retained_message_fails_without_a_second_disk() {
+    let mut nodes = quorum_with(3, |node| node.set("mqtt.session_quorum_wait", "1s"));
+    assert!(nodes[2].client("p").publish_with("setpoint", "20", 1, true, vec![]) < 0x80);
+    nodes[..2].iter_mut().for_each(Node::kill);
+    let said = nodes[2].flockmq(&["retainer", "clean", "setpoint"]);
+    assert_eq!(said.has("no majority").code, 1, "{said:?}");
+}
+
+#[test]
 fn without_a_majority_a_change_acts_on_its_node_and_its_command_fails() {
     let mut nodes = quorum_with(3, |node| node.set("mqtt.session_quorum_wait", "1s"));
     nodes[2].ctl(&["conf", "set", "dashboard.api_v5", "on"]).ok();
@@ -25,6 +34,7 @@ fn without_a_majority_a_change_acts_on_its_node_and_its_command_fails() {
     });
     nodes[0].kill();
     nodes[2].ctl(&["users", "add", "ann", "secret"]).ok();
+    nodes[2].ctl(&["retainer", "clean", "last/1"]).ok();
     nodes[1].kill();
     let (node, manifest) = (&nodes[2], nodes[2].root.join("plant.yaml"));
     fs::write(&manifest, "users:\n  - username: bob\n    password: secret\n").unwrap();
@@ -42,6 +52,7 @@ fn without_a_majority_a_change_acts_on_its_node_and_its_command_fails() {
         scope.spawn(|| fails(&["banned", "add", "clientid", "intruder"]));
         scope.spawn(|| fails(&["acl", "add", "username", "ann", "secret/#", "sub", "deny"]));
         // The second run has nothing to change.
+        scope.spawn(|| [(); 2].map(|()| fails(&["retainer", "clean", "last/2"])));
         scope.spawn(|| [(); 2].map(|()| fails(&apply)));
         scope.spawn(|| {
             let answer = send(node, API, "admin:public", "POST /api/v4/banned", r#"{"as": "clientid", "who": "a"}"#);
@@ -74,6 +85,8 @@ fn without_a_majority_a_change_acts_on_its_node_and_its_command_fails() {
 
     nodes[0].start();
     nodes[2].flockmq(&apply).ok();
+    nodes[2].ctl(&["retainer", "clean", "last/2"]).ok();
+    assert!(!nodes[0].retained().contains(&"last/2".to_owned()));
     let users = nodes[0].ctl(&["users", "list"]);
     assert!(users.ok().contains("bob") && !users.ok().contains("leaver"), "{users:?}");
 }

@@ -20,6 +20,7 @@ fn a_filling_queue_and_a_node_that_is_alone_are_seen_until_they_are_over() {
     let mut publisher = node.client("publisher");
     (0..8).for_each(|_| publisher.publish("t", &"x".repeat(10_000), 1));
     until("the alarm names the queue", || has_alarm(node, "nearly full: 1 (\"device\" 78."));
+    assert!(has_alarm(node, "holds its publishers back, but drops its oldest messages for new ones"));
     until("the queue is listed", || replica(node)["largest_queues"][0]["messages"] == 8);
     let (status, text) = (replica(node), node.ctl(&["durable", "status"]).out);
     assert!(status["dropped"] == 0 && status["has_old_rules"] == false, "{status}");

@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use broker::retained::RetainedSearch;
+use management::access::majority::await_earlier_changes;
 use management::queue_view::message::properties_json;
 use management::schemas::Decoded;
 use management::{Admin, Losses, losses};
@@ -135,7 +136,9 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
         let count = topics.iter().filter(|topic| losses::is_user_topic(topic)).count();
         Losses::default().and_retained(count as u64).allow(request.consent())?;
     }
-    Answer::data(&Deleted { cleaned: node.delete_retained(topics).await })
+    let cleaned = node.delete_retained(topics).await;
+    await_earlier_changes(node).await?;
+    Answer::data(&Deleted { cleaned })
 }
 
 /// Returns at most `limit` retained topics in sorted order, after skipping the first `skip`.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use broker::retained::Branch;
+use management::access::majority::await_earlier_changes;
 use management::watches::traffic::MessagePreview;
 use management::{Admin, Losses, losses};
 use node::Node;
@@ -150,6 +151,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
         answer.deleted += node.delete_retained(batch).await;
         members = wait_for_copies(admin, members).await;
     }
+    await_earlier_changes(node).await?;
     Answer::data(&answer)
 }
 

@@ -12,6 +12,7 @@ use model::Options;
 use model::routing::frame::PublicationId;
 use mqtt::Message;
 use queue::Queue;
+use replica::queues::item::{after_gap, tells_of_gap};
 pub(crate) use wills::ANY_CLIENT;
 use wills::QueuedWills;
 
@@ -75,6 +76,8 @@ struct MailboxContents {
     /// Bytes of the messages in all queues.
     bytes: usize,
     dropped: u64,
+    /// True if the next message that is sent has to tell of dropped ones.
+    has_gap: bool,
     /// Number of messages by which a queue may exceed its limit. It is reset once the mailbox has been empty.
     allowance: u16,
     /// Number of queued messages of a replicated session that are only in the Raft log, and not in memory. If `holds_qos0`
@@ -131,7 +134,7 @@ impl Mailbox {
         }
         let Some(oldest) = queue.pop_front() else { return PushOutcome::Kept };
         contents.account_removed(&oldest);
-        contents.dropped += 1;
+        (contents.dropped, contents.has_gap) = (contents.dropped + 1, true);
         PushOutcome::Displaced(oldest.message)
     }
 
@@ -223,6 +226,30 @@ impl Mailbox {
         self.0.get_or_insert_default().dropped += 1;
     }
 
+    #[inline]
+    pub(crate) fn has_gap(&self) -> bool {
+        self.0.as_ref().is_some_and(|contents| contents.has_gap)
+    }
+
+    pub(crate) fn set_gap(&mut self, has_gap: bool) {
+        self.0.get_or_insert_default().has_gap = has_gap;
+    }
+
+    /// Call it for a message that the client will not get. If that told of a gap, the next one does.
+    #[cold]
+    pub(crate) fn pass_gap_on(&mut self, lost: &Message) {
+        if tells_of_gap(lost) {
+            self.set_gap(true);
+        }
+    }
+
+    /// All messages, for a session that leaves this shard. The first one tells of a gap.
+    pub(crate) fn copies(&self) -> impl Iterator<Item = QueuedMessage> {
+        let mut has_gap = self.has_gap();
+        let mut copy = move |message| if std::mem::take(&mut has_gap) { after_gap(message) } else { message.clone() };
+        self.iter().map(move |queued| QueuedMessage { message: copy(&queued.message), ..*queued })
+    }
+
     /// Takes all QoS 2 messages.
     pub(crate) fn take_qos2(&mut self) -> Vec<QueuedMessage> {
         self.extract(|queued| queued.options().qos == 2)
@@ -289,7 +316,7 @@ impl Mailbox {
             contents.ranked.iter_mut().flat_map(|ranked| ranked.queues.iter_mut().rev().map(|(_, queue)| queue));
         let oldest = ranked.chain([&mut contents.plain]).find_map(Queue::pop_front)?;
         contents.account_removed(&oldest);
-        contents.dropped += 1;
+        (contents.dropped, contents.has_gap) = (contents.dropped + 1, true);
         Some(oldest.message)
     }
 
@@ -359,7 +386,7 @@ impl Mailbox {
             return;
         }
         match &mut self.0 {
-            Some(contents) if contents.elsewhere > 0 || contents.has_two_paths => {}
+            Some(contents) if contents.elsewhere > 0 || contents.has_two_paths || contents.has_gap => {}
             Some(contents) if contents.dropped > 0 => {
                 **contents = MailboxContents { dropped: contents.dropped, ..MailboxContents::default() }
             }

@@ -53,6 +53,21 @@ impl Shard {
         }
     }
 
+    /// Answers a PUBLISH that is dropped at its arrival, behind the earlier ones that are held.
+    #[cold]
+    pub(super) fn answer_dropped(
+        &mut self,
+        slot: u32,
+        conn: ConnId,
+        ack: AckTicket,
+        reason: Reason,
+        fx: &mut impl Effects,
+    ) {
+        if !self.answer_behind_held(slot, ack, reason, fx) {
+            self.answer_publish(slot, conn, ack, reason, None, fx);
+        }
+    }
+
     /// Links a deferred PUBACK or PUBREC to its ticket. Answers to other kinds of packets must not overtake it.
     pub(crate) fn defer_ack_to_ticket(
         &mut self,

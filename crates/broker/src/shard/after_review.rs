@@ -43,7 +43,7 @@ impl Shard {
                         now,
                         fx,
                     ),
-                    None => self.resume_publish(packet, message, revision, now, fx),
+                    None => self.resume_publish(packet, Ok(message), revision, now, fx),
                 }
             }
             // The client will send this QoS 2 message again, and it must not be published twice. [MQTT-4.4.0-1]
@@ -88,14 +88,15 @@ impl Shard {
     /// Continues with a PUBLISH, unless it still has to wait for routes or because of its weight.
     pub(crate) fn publish_when_routed(&mut self, publish: Box<UnroutedPublish>, now: Now, fx: &mut impl Effects) {
         if let Some(publish) = self.sessions.await_routes(publish, now, &self.clients, fx) {
-            self.resume_publish(publish.packet, publish.message, publish.revision, now, fx);
+            self.resume_publish(publish.packet, Ok(publish.message), publish.revision, now, fx);
         }
     }
 
+    /// `original` is an error if only the answer to the PUBLISH has waited.
     pub(crate) fn resume_publish(
         &mut self,
         mut packet: PostponedPacket,
-        original: Message,
+        original: Result<Message, Reason>,
         revision: ReviewResult,
         now: Now,
         fx: &mut impl Effects,
@@ -112,23 +113,26 @@ impl Shard {
             self.sessions.session_changed(slot, Changed::ConfirmedState, &mut self.clients, &self.subscriptions);
         }
         (self.source.is_dup, self.source.qos) = (is_dup, qos);
-        match self.apply_review_result(Some(slot), original, revision, fx).as_ref().map(Message::view) {
+        let answer = |cause| match cause {
+            DropReason::Intercepted => Recipients::default().reason(qos),
+            _ => Reason::ImplementationSpecific,
+        };
+        let reviewed = original.and_then(|it| self.apply_review_result(Some(slot), it, revision, fx).map_err(answer));
+        match reviewed.as_ref().map(Message::view) {
+            Ok(message) if qos > QoS::AtMostOnce && !was_held && self.hold_publish(slot, ack, &message, now, fx) => {}
             Ok(message) if self.settings.is_delayed(message.topic) => {
                 self.accept_delayed_publish(slot, conn, ack, &message, now, fx)
             }
             Ok(message)
-                if qos > QoS::AtMostOnce
-                    && !was_held
-                    && self.sessions.hold_publish((slot, &mut self.clients), (ack, is_dup), &message, now, fx) => {}
-            Ok(message)
                 if qos == QoS::ExactlyOnce
                     && self.refuse_before_dispatch((slot, conn), ack, &message, &mut Targets::default(), fx) => {}
             Ok(message) => self.publish_reviewed_message(packet, qos, &message, now, fx),
-            Err(DropReason::Intercepted) => {
-                let (reason, mark) = (Recipients::default().reason(qos), self.sessions.publish_mark());
+            Err(&reason) if !was_held && self.answer_behind_held(slot, ack, reason, fx) => {}
+            Err(&reason) if reason.is_error() => self.answer_publish(slot, conn, ack, reason, None, fx),
+            Err(&reason) => {
+                let mark = self.sessions.publish_mark();
                 self.answer_when_kept(PublishAnswer { slot, conn, ack, reason, ticket: None, mark }, now, fx);
             }
-            Err(_) => self.answer_publish(slot, conn, ack, Reason::ImplementationSpecific, None, fx),
         }
         self.clients.arm_timer(slot);
         self.end_if_closing(slot, conn, now, fx);

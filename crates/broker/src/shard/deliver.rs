@@ -8,6 +8,7 @@ use model::routing::subscription::Target;
 use model::{DropReason, Options, Stats};
 use mqtt::session::{DeliveryOptions, DeliveryOutcome, EncodeCache};
 use mqtt::{MessageRef, QoS};
+use replica::queues::item::after_gap;
 
 use crate::clients::client::State;
 use crate::clients::mailbox::QueuedMessage;
@@ -195,7 +196,7 @@ impl Shard {
             let is_next = match options.qos {
                 0 if !client.mailbox.may_need_to_queue_qos0() => true,
                 0 => !self.sessions.must_delay_qos0(slot, &client.mailbox, message),
-                _ => client.mailbox.is_empty(),
+                _ => client.mailbox.is_empty() && !client.mailbox.has_gap(),
             };
             if is_next && !is_slow && (options.qos == 0 || session.has_inflight_capacity()) {
                 let is_plain = options.qos == 0 && options.identifier == 0;
@@ -293,16 +294,26 @@ impl Shard {
                 Via::from_tag(queued.group),
             )
         {
+            client.mailbox.pass_gap_on(&queued.message);
             self.pass_on_denied(Some(slot), queued, PassStep::default(), fx);
             return self.sessions.dropped_from_mailbox(slot, queued);
         }
         let State::Connected { conn, session } = &mut client.state else { return };
         let ids = [options.identifier];
         let delivery = to_delivery_options(options, &ids, queued.group);
-        let outcome = session.deliver_queued(&queued.message, &delivery, fx.epoch(), fx.out(*conn));
+        let (epoch, out) = (fx.epoch(), fx.out(*conn));
+        // A message for which the property is too much goes without it.
+        let outcome =
+            if client.mailbox.has_gap() && session.offer_queued(&after_gap(&queued.message), &delivery, epoch, out) {
+                client.mailbox.set_gap(false);
+                DeliveryOutcome::Sent
+            } else {
+                session.deliver_queued(&queued.message, &delivery, epoch, out)
+            };
         debug_assert!(outcome != DeliveryOutcome::WindowFull, "the window has capacity");
         self.sessions.left_mailbox(slot, client, queued, outcome, fx);
         if outcome != DeliveryOutcome::Sent {
+            client.mailbox.pass_gap_on(&queued.message);
             return self.reporter().report_not_sent(slot, &queued.message.view(), outcome, fx);
         }
         client.info.counts.count_sent(options.qos);

@@ -85,7 +85,11 @@ impl Shard {
                 }
             }
             if self.settings.is_delayed(message.topic) {
-                self.accept_delayed_publish(slot, conn, published.ticket, message, now, fx);
+                if published.ticket.qos() == QoS::AtMostOnce
+                    || !self.hold_publish(slot, published.ticket, message, now, fx)
+                {
+                    self.accept_delayed_publish(slot, conn, published.ticket, message, now, fx);
+                }
                 break 'publish;
             }
             let (ack, targets) = (published.ticket, &mut routes.targets);
@@ -94,18 +98,12 @@ impl Shard {
                 QoS::AtLeastOnce => {
                     self.sessions.may_postpone()
                         && (self.postpone_until_routed(slot, ack, message, targets, now, fx)
-                            || self.sessions.hold_publish(
-                                (slot, &mut self.clients),
-                                (ack, published.dup),
-                                message,
-                                now,
-                                fx,
-                            ))
+                            || self.hold_publish(slot, ack, message, now, fx))
                 }
                 QoS::ExactlyOnce if !self.sessions.may_hold_qos2(slot, &self.clients) => false,
                 QoS::ExactlyOnce => {
                     self.postpone_until_routed(slot, ack, message, targets, now, fx)
-                        || self.sessions.hold_publish((slot, &mut self.clients), (ack, published.dup), message, now, fx)
+                        || self.hold_publish(slot, ack, message, now, fx)
                         || self.refuse_before_dispatch((slot, conn), ack, message, targets, fx)
                 }
             };
@@ -145,18 +143,23 @@ impl Shard {
         if self.acl().authorize(slot, operation, &published.topic, now, fx) == Verdict::Deny {
             let client = Profile(&self.clients[slot]);
             fx.report_event(Event::Denied { client, operation, topic: &published.topic });
-            self.clients.refuse_unauthorized_publish(slot, conn, published.ticket, (operation, &published.topic), fx);
+            if !self.clients.disconnect_unauthorized(slot, published.ticket, (operation, &published.topic), fx) {
+                self.answer_dropped(slot, conn, published.ticket, Reason::NotAuthorized, fx);
+            }
             return Err(DropReason::NotAuthorized);
         }
         if self.refuse_if_memory_short(slot, conn, published, fx) {
             return Err(DropReason::MemoryShort);
         }
         if let Some(reason) = self.source.recording.refusal {
-            self.clients.refuse_publish(slot, conn, published.ticket, fx);
+            match self.clients[slot].info.version.is_v5() {
+                true => self.answer_dropped(slot, conn, published.ticket, Reason::QuotaExceeded, fx),
+                false => self.clients.refuse_publish(slot, conn, published.ticket, fx),
+            }
             return Err(reason);
         }
         if self.clients[slot].zone.has_routing_quota() && !fx.try_consume_quota(conn) {
-            self.answer_publish(slot, conn, published.ticket, Reason::QuotaExceeded, None, fx);
+            self.answer_dropped(slot, conn, published.ticket, Reason::QuotaExceeded, fx);
             return Err(DropReason::Quota);
         }
         Ok(())
@@ -179,7 +182,7 @@ impl Shard {
         let Some(new) = self.subscriptions.rewritten_message(Some(client), message, fx).ok().filter(|_| is_valid)
         else {
             self.reporter().record_drop(Some(slot), message, DropReason::InvalidTopic, fx);
-            self.answer_publish(slot, conn, ack, Reason::TopicNameInvalid, None, fx);
+            self.answer_dropped(slot, conn, ack, Reason::TopicNameInvalid, fx);
             return Err(InvalidRewrite);
         };
         fx.report_event(Event::Publishing { client, message: &new.as_ref().map_or(*message, Message::view) });
@@ -460,14 +463,14 @@ impl Shard {
         if published.qos == QoS::AtMostOnce {
             self.stats.overload_qos0 += 1;
             // Answer even a QoS 0 message, because a gateway may wait for the answer.
-            self.answer_publish(slot, conn, published.ticket, Reason::QuotaExceeded, None, fx);
+            self.answer_dropped(slot, conn, published.ticket, Reason::QuotaExceeded, fx);
             return true;
         }
         // Before 5.0 a PUBLISH cannot be refused: the driver does not read from such connections.
         let is_v5 = self.clients[slot].info.version.is_v5();
         if is_v5 && pressure >= Pressure::Refuse {
             self.stats.overload_refused += 1;
-            self.answer_publish(slot, conn, published.ticket, Reason::QuotaExceeded, None, fx);
+            self.answer_dropped(slot, conn, published.ticket, Reason::QuotaExceeded, fx);
             return true;
         }
         false
@@ -528,15 +531,15 @@ impl ShardTargetCache {
 }
 
 impl Directory {
+    /// Returns true if a denied PUBLISH ends its connection.
     #[cold]
-    fn refuse_unauthorized_publish(
+    fn disconnect_unauthorized(
         &mut self,
         slot: u32,
-        conn: ConnId,
         ack: AckTicket,
         (operation, topic): (Operation, &str),
         fx: &mut impl Effects,
-    ) {
+    ) -> bool {
         let client = &mut self[slot];
         // Before MQTT 5.0 an acknowledgement has no reason code, so the client would take its message for delivered.
         let would_mislead = operation.qos() > QoS::AtMostOnce && !client.info.version.is_v5();
@@ -545,13 +548,11 @@ impl Directory {
             fx.report_cut_off(&client.id, operation, topic);
         }
         let disconnect = is_cut_off || client.zone.acl_deny_action == DenyAction::Disconnect;
-        let State::Connected { session, .. } = &mut client.state else { return };
-        if disconnect {
+        if disconnect && let State::Connected { conn, session } = &mut client.state {
             session.forget_publish(ack);
-            session.close(Reason::NotAuthorized, fx.out(conn));
-        } else {
-            session.acknowledge(ack, Reason::NotAuthorized, fx.out(conn));
+            session.close(Reason::NotAuthorized, fx.out(*conn));
         }
+        disconnect
     }
 }
 

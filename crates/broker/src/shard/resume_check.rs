@@ -68,6 +68,7 @@ impl Shard {
             for queued in mailbox.extract(|queued| reason(queued).is_some()) {
                 // Only a ban can have ended since the first call.
                 let reason = reason(&queued).unwrap_or(DropReason::PublisherBanned);
+                mailbox.pass_gap_on(&queued.message);
                 withheld.push((queued, reason));
             }
             self.clients[slot].mailbox = mailbox;

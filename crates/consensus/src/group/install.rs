@@ -14,7 +14,7 @@ use crate::journal::SnapshotHead;
 use crate::lineage::{Lineage, LogPrefix, Usage};
 use crate::log::Log;
 use crate::placed::CatchUp;
-use crate::timing::{DECLINE_MS, REPLACE_MS, SNAPSHOT_KEEPALIVE_MS, SNAPSHOT_TIMEOUT_MS};
+use crate::timing::{DECLINE_MS, REPLACE_MS, SNAPSHOT_KEEPALIVE_MS, SNAPSHOT_TIMEOUT_MS, UNFIT_MS};
 use crate::{AddressMap, Effect, Event, Fork, Machine, MemberState, NodeKey, Now, codec};
 
 const SMALL_STATE_BYTES: u64 = 1 << 20;
@@ -130,6 +130,15 @@ impl<M: Machine, T> Group<M, T> {
         let reserve = self.capacity.disk_reserve;
         let is_large = bytes > reserve / SMALL_REPLICA_SHARE;
         if self.gets_further_replica() && is_large { EARLY_RESERVES * reserve + bytes / 4 } else { 0 }
+    }
+
+    /// True while a guest has no room for the snapshot that it has declined. That may shrink, so the guest tries again after a time.
+    pub(super) fn declines_replica(&self, now: Now) -> bool {
+        let is_recent = self.is_guest() && now.at < self.placed.declines_until + UNFIT_MS;
+        self.unfit_snapshot.filter(|_| is_recent).is_some_and(|total| {
+            !self.snapshot_fits(total.saturating_add(self.room_beside_snapshot(total)), 0)
+                || self.leader(now).is_some_and(|leader| self.lacks_memory_for_state_of(leader))
+        })
     }
 
     fn gets_further_replica(&self) -> bool {

@@ -95,6 +95,8 @@ impl<M: Machine, T> Group<M, T> {
         let mut learners: Vec<NodeKey> = all.map(|id| id.node()).filter(|node| !voters.contains(node)).collect();
         learners.sort_unstable();
         learners.dedup();
-        GroupView { voters, learners, leader: self.leader(now) }
+        let unfit = self.peers.recent_statuses(now.at).filter(|it| it.group.is_none() && it.tail.room.is_unfit);
+        let unfit = unfit.map(|it| it.replica.node()).chain(self.declines_replica(now).then_some(self.setup.node));
+        GroupView { voters, learners, leader: self.leader(now), unfit: unfit.collect() }
     }
 }

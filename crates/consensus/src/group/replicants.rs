@@ -9,7 +9,9 @@ impl<M: Machine, T> Group<M, T> {
         let role = |node| match self.peers.last_status(node) {
             Some(status) => (!status.placed.is_leaving).then_some(status.tail.is_replicant),
             None if node == self.setup.node => (!self.placed.is_leaving).then_some(self.setup.is_replicant),
-            None => self.voter_nodes().any(|voter| voter == node).then_some(false),
+            None if self.voter_nodes().any(|voter| voter == node) => Some(false),
+            // A replicant may have no journal, and leaves the count of silent cores to the other cores.
+            None => (self.heard.is_replicant(node) || self.setup.is_replicant).then_some(true),
         };
         let all = || self.peers.members().chain([self.setup.node]);
         let has_core = || all().any(|node| role(node) == Some(false) && !self.is_retiring(node, now));

@@ -169,7 +169,7 @@ impl<M: Machine, T> Group<M, T> {
             placed: if self.setup.is_placed { self.placed_status(now) } else { PlacedStatus::default() },
             tail: StatusTail {
                 lacks_memory: self.lacks_memory(),
-                room: self.room_status(),
+                room: self.room_status(now),
                 is_replicant: self.setup.is_replicant,
                 disk_above_reserve: self.own_disk_above_reserve(),
                 disk_size: Some(self.capacity.disk_size),
@@ -177,10 +177,10 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    fn room_status(&self) -> RoomStatus {
+    fn room_status(&self, now: Now) -> RoomStatus {
         RoomStatus {
             is_disk_nearly_full: self.is_disk_nearly_full(),
-            is_unfit: self.fit != Fit::Fits,
+            is_unfit: self.fit != Fit::Fits || self.declines_replica(now),
             applied_by_others: None,
         }
     }

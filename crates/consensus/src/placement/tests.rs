@@ -22,7 +22,7 @@ impl Cluster {
         let mut cluster = Cluster { layout, dice: SeededRng(seed), racks, joined: 0 };
         cluster.join(3);
         let voters = cluster.keys();
-        cluster.layout.groups = vec![GroupView { leader: Some(voters[0]), voters, learners: Vec::new() }; GROUPS];
+        cluster.layout.groups = vec![GroupView { leader: Some(voters[0]), voters, ..GroupView::default() }; GROUPS];
         cluster
     }
 
@@ -45,7 +45,7 @@ impl Cluster {
         let (targets, mut copies) = (self.layout.targets(), 0);
         for (view, target) in self.layout.groups.iter_mut().zip(&targets) {
             copies += target.nodes.iter().filter(|it| !view.voters.contains(it) && !view.learners.contains(it)).count();
-            *view = GroupView { voters: target.nodes.clone(), learners: Vec::new(), leader: target.leader };
+            *view = GroupView { voters: target.nodes.clone(), leader: target.leader, ..GroupView::default() };
         }
         assert_eq!(self.layout.targets(), targets, "the placement rests");
         copies

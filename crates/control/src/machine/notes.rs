@@ -85,7 +85,7 @@ impl<D: Driver> Control<D> {
             ShardNotification::Retained { topic, stamp, waiter } => {
                 self.node.announce_map_record(RETAINED, topic.as_bytes(), stamp, &mut self.fx);
                 if let Some((ticket, wait)) = waiter {
-                    self.add_to_round(RETAINED, topic.into(), wait).push((shard, ticket));
+                    self.add_to_round((RETAINED, false), topic.into(), wait).push((shard, ticket));
                 }
             }
             ShardNotification::Quorum(quorum) => self.fx.receipts.quorum = quorum,

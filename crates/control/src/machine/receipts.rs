@@ -1,6 +1,6 @@
 //! Receipts for records of the replicated maps (ADR 0169). A peer gets the records in a request, and answers when it has synced them.
-//! A retained message needs one receipt, and a change of users, rights or bans needs a majority. This node runs one sync at a time,
-//! and all that arrives meanwhile shares the next one.
+//! A retained message needs one receipt. An operator's deletion of it, and a change of users, rights or bans, need a majority.
+//! This node runs one sync at a time, and all that arrives meanwhile shares the next one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use mqtt::Reason;
 
 use super::{Control, Driver, Effect};
 use crate::messages::ShardInput;
-use crate::wire_ids::{ACCESS, REQUEST_RECEIPT, RETAINED};
+use crate::wire_ids::REQUEST_RECEIPT;
 
 /// Milliseconds for which retained messages wait for the receipt of one peer, before all peers are asked.
 const PARTNER_MS: u64 = 50;
@@ -36,15 +36,17 @@ pub(super) struct Receipts {
     rounds: Vec<Round>,
     /// The requests of peers, each with the sync that it waits for.
     owed: Vec<(u64, IncomingRequest)>,
-    /// The callers that wait for the rounds of [`ACCESS`] up to a sync, and the time since when.
+    /// The callers that wait for the rounds of operators up to a sync, and the time since when.
     operators: Vec<(u64, u64, Reply)>,
     /// The peer that has given the last receipt.
     partner: Option<NodeId>,
 }
 
-/// The records of one map that share a sync. A round of [`ACCESS`] lasts until it has its majority, so a repeated command fails again.
+/// The records of one map that share a sync.
 struct Round {
     map: MapId,
+    /// True for the changes of operators. Their round lasts until it has its majority, so a repeated command fails again.
+    needs_majority: bool,
     keys: Vec<Box<[u8]>>,
     sync: u64,
     since: u64,
@@ -76,10 +78,10 @@ impl Receipts {
 }
 
 impl<D: Driver> Control<D> {
-    /// Takes a changed record of [`ACCESS`] to a majority.
-    pub fn secure_record(&mut self, key: &[u8]) {
+    /// Takes a record that an operator has changed to a majority.
+    pub fn secure_record(&mut self, map: MapId, key: &[u8]) {
         if self.fx.receipts.are_needed {
-            self.add_to_round(ACCESS, key.into(), None);
+            self.add_to_round((map, true), key.into(), None);
         }
     }
 
@@ -96,14 +98,15 @@ impl<D: Driver> Control<D> {
     /// Adds a key to the round of the next sync, and returns the tickets of that round.
     pub(super) fn add_to_round(
         &mut self,
-        map: MapId,
+        (map, needs_majority): (MapId, bool),
         key: Box<[u8]>,
         wait: Option<Duration>,
     ) -> &mut Vec<(usize, Ticket)> {
         let (rounds, sync) = (&mut self.fx.receipts.rounds, self.fx.receipts.begun + 1);
-        let at = rounds.iter().rposition(|it| (it.map, it.sync, it.wait) == (map, sync, wait)).unwrap_or_else(|| {
+        let fits = |it: &Round| (it.map, it.needs_majority, it.sync, it.wait) == (map, needs_majority, sync, wait);
+        let at = rounds.iter().rposition(fits).unwrap_or_else(|| {
             let (since, (keys, tickets, copies)) = (self.fx.driver.now().at, Default::default());
-            rounds.push(Round { map, keys, sync, since, wait, tickets, copies });
+            rounds.push(Round { map, needs_majority, keys, sync, since, wait, tickets, copies });
             rounds.len() - 1
         });
         rounds[at].keys.push(key);
@@ -135,7 +138,7 @@ impl<D: Driver> Control<D> {
         let mut rounds = std::mem::take(rounds);
         rounds.retain_mut(|round| self.advance_round(round, now));
         for (sync, since, reply) in std::mem::take(&mut self.fx.receipts.operators) {
-            match rounds.iter().rfind(|round| round.map == ACCESS && round.sync <= sync) {
+            match rounds.iter().rfind(|round| round.needs_majority && round.sync <= sync) {
                 None => reply(Vec::new()),
                 Some(round) if self.is_overdue(round, since, now) => reply(self.nodes_without(round)),
                 Some(_) => self.fx.receipts.operators.push((sync, since, reply)),
@@ -146,10 +149,9 @@ impl<D: Driver> Control<D> {
 
     /// Returns false if the round has ended.
     fn advance_round(&mut self, round: &mut Round, now: Now) -> bool {
-        let is_copied =
-            round.copies.keys().filter(|peer| round.is_on(**peer)).count() >= self.receipts_needed(round.map);
+        let is_copied = round.copies.keys().filter(|peer| round.is_on(**peer)).count() >= self.receipts_needed(round);
         let is_safe = is_copied && round.sync <= self.fx.receipts.ended;
-        if is_safe || (round.map == RETAINED && self.is_overdue(round, round.since, now)) {
+        if is_safe || (!round.needs_majority && self.is_overdue(round, round.since, now)) {
             let reason = if is_safe { Reason::Success } else { Reason::QuotaExceeded };
             for run in round.tickets.chunk_by(|a, b| a.0 == b.0) {
                 self.fx.tell_shard(run[0].0, ShardInput::Retained(run.iter().map(|it| it.1).collect(), reason));
@@ -165,7 +167,7 @@ impl<D: Driver> Control<D> {
     fn ask_for_receipts(&mut self, round: &mut Round, now: Now) {
         let running = member_states(&self.node).filter(|(_, state)| *state == MemberState::Running);
         let mut peers: Vec<NodeId> = running.map(|(member, _)| member.id).collect();
-        if round.map == RETAINED && now.at < round.since + PARTNER_MS {
+        if !round.needs_majority && now.at < round.since + PARTNER_MS {
             peers.sort_by_key(|peer| (!round.copies.contains_key(peer), Some(*peer) != self.fx.receipts.partner));
             peers.truncate(1);
         }
@@ -182,8 +184,8 @@ impl<D: Driver> Control<D> {
         }
     }
 
-    /// The number of peers that must have the records of a map.
-    fn receipts_needed(&self, map: MapId) -> usize {
+    /// The number of peers that must have the records of a round.
+    fn receipts_needed(&self, round: &Round) -> usize {
         let members = self.count_others(MemberState::is_member);
         let others = match self.fx.receipts.quorum {
             _ if !self.fx.receipts.are_needed => 0,
@@ -195,14 +197,14 @@ impl<D: Driver> Control<D> {
             None if members == 1 => self.count_others(|state| state == MemberState::Running),
             None => members,
         };
-        if map == RETAINED { others.min(1) } else { others.div_ceil(2) }
+        if round.needs_majority { others.div_ceil(2) } else { others.min(1) }
     }
 
     /// True if a wait has lasted as long as one for the Raft log may. That is longer while only disks are slow.
     fn is_overdue(&self, round: &Round, since: u64, now: Now) -> bool {
         let may_succeed = || {
             matches!(self.fx.receipts.quorum, Some((CommitOutlook::GoingAlone, _)))
-                || self.count_others(|state| state == MemberState::Running) >= self.receipts_needed(round.map)
+                || self.count_others(|state| state == MemberState::Running) >= self.receipts_needed(round)
         };
         now.at >= since + short_wait_ms(round.wait) && (now.at >= since + long_wait_ms(round.wait) || !may_succeed())
     }

@@ -423,6 +423,8 @@ export const reports = {
     "{n} 个队列丢弃了已确认的消息（{queues}）。消费者取走带有用户属性 queue-gap 的下一条消息或其会话结束后，此告警才会解除",
   "drops its oldest messages": "丢弃最旧的消息",
   "holds its publishers back": "暂停其发布者",
+  "holds its publishers back, but drops its oldest messages for new ones that others take too":
+    "暂停其发布者，但对于其他接收方也需要的新消息，会丢弃最旧的消息",
   "drops its oldest messages or holds its publishers back (mqueue_overflow)": "丢弃最旧的消息或暂停其发布者（mqueue_overflow）",
   "Keep the data of {nodes}, and start these nodes again. They have stopped before their hand-over was complete, and may have the only copy of persistent sessions. Then raise node.stop_timeout, or remove them with `flockmq cluster leave`":
     "请保留 {nodes} 的数据，并重新启动这些节点。它们在移交完成前已停止，可能持有持久会话的唯一副本。之后请调大 node.stop_timeout，或用 `flockmq cluster leave` 移除它们",

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker::replica::{RecordTrigger, Records};
-use broker::{DropReason, Event, EventKind, Selector, SelectorScope};
+use broker::{BackpressureLookup, DropReason, Event, EventKind, Selector, SelectorScope};
 use mqtt::topic::ParsedFilter;
-use mqtt::{Epoch, MessageRef, QoS};
-use node::{AckHold, BackpressureLookup, Node, Observer, ObserverHandle, Subscriber};
+use mqtt::{Epoch, Message, MessageRef, QoS};
+use node::{AckHold, Node, Observer, ObserverHandle, Subscriber};
 
 use super::setup::{BridgeSetup, Connections};
 use super::status::Counters;
@@ -166,10 +166,9 @@ impl Observer for Forwarder {
         self.queue.is_durable()
     }
 
-    fn backpressure(&self, event: &Event<'_>, _: Epoch, of: BackpressureLookup<'_>) -> Option<DropReason> {
-        let message =
-            event.client_and_message().1.filter(|message| message.publisher != broker::routing::linked::PUBLISHER)?;
-        self.queue.backpressure(order_key(message.publisher_id()), of)
+    fn preview(&self, event: &Event<'_>, _: Epoch, of: BackpressureLookup<'_>) -> Result<Vec<Message>, DropReason> {
+        let message = event.client_and_message().1.filter(|it| it.publisher != broker::routing::linked::PUBLISHER);
+        message.and_then(|it| self.queue.backpressure(order_key(it.publisher_id()), of)).map_or(Ok(Vec::new()), Err)
     }
 
     fn pending_records(&mut self) -> Option<&mut Records> {

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use broker::DropReason;
 use broker::replica::{Buffer, DeadLetterQuery, RecordTrigger, Records};
+use broker::{BackpressureLookup, DropReason};
 use mqtt::{Epoch, QoS};
-use node::{AckHold, BackpressureLookup, SinkBuffersHandle};
+use node::{AckHold, SinkBuffersHandle};
 use parking_lot::Mutex;
 use pipeline::{BUFFER_FULL, DeadLetter, Outcome, Pipeline, Record, StampReader, Stats, format};
 use platform::Clock;

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::DropReason;
-use node::BackpressureLookup;
+use broker::{BackpressureLookup, DropReason};
 use platform::log::NOTICE;
 use rules::Value;
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use broker::replica::Records;
-use broker::{DropReason, Event, Selector};
+use broker::{BackpressureLookup, DropReason, Event, Selector};
 use mqtt::{Epoch, Message, MessageRef};
-use node::{AckHold, BackpressureLookup, Observer};
+use node::{AckHold, Observer};
 use rules::{Dialect, EventType, Input};
 
 use super::action::CompiledAction;
@@ -72,8 +72,8 @@ impl Observer for RuleRunner {
     }
 
     /// Checks for back-pressure on the event and on the messages that `republish` would make from it, up to a limit.
-    fn backpressure(&self, event: &Event<'_>, now: Epoch, of: BackpressureLookup<'_>) -> Option<DropReason> {
-        let mut chain = ActionOutput::default();
+    fn preview(&self, event: &Event<'_>, now: Epoch, of: BackpressureLookup<'_>) -> Result<Vec<Message>, DropReason> {
+        let (mut chain, mut follow_ups) = (ActionOutput::default(), Vec::new());
         let mut reason = self.dry_run_for_backpressure(event, now, of, &mut chain);
         while reason.is_none()
             && let Some(next) = chain.next_message()
@@ -86,8 +86,9 @@ impl Observer for RuleRunner {
                 is_lowered: false,
             };
             reason = self.dry_run_for_backpressure(&event, now, of, &mut chain);
+            follow_ups.push(next);
         }
-        reason
+        reason.map_or(Ok(follow_ups), Err)
     }
 
     fn pending_records(&mut self) -> Option<&mut Records> {

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use broker::replica::Records;
-use broker::{DropReason, Event, EventKind, Selector, SelectorScope};
-use mqtt::Epoch;
-use node::{AckHold, BackpressureLookup, Observer};
+use broker::{BackpressureLookup, DropReason, Event, EventKind, Selector, SelectorScope};
+use mqtt::{Epoch, Message};
+use node::{AckHold, Observer};
 
 use super::body::{BodyBuilder, WITHHELD};
 use super::hooks::HOOKS;
@@ -101,10 +101,10 @@ impl Observer for WebHookObserver {
         self.queue.is_durable()
     }
 
-    fn backpressure(&self, event: &Event<'_>, _: Epoch, of: BackpressureLookup<'_>) -> Option<DropReason> {
-        let is_posted =
-            self.bodies.wants_message(self.bodies.hooks.index_for_event(event)?, event.client_and_message().1?);
-        self.queue.backpressure(event_order_key(event), of).filter(|_| is_posted)
+    fn preview(&self, event: &Event<'_>, _: Epoch, of: BackpressureLookup<'_>) -> Result<Vec<Message>, DropReason> {
+        let hook = self.bodies.hooks.index_for_event(event).zip(event.client_and_message().1);
+        let is_posted = hook.is_some_and(|(hook, message)| self.bodies.wants_message(hook, message));
+        self.queue.backpressure(event_order_key(event), of).filter(|_| is_posted).map_or(Ok(Vec::new()), Err)
     }
 
     fn pending_records(&mut self) -> Option<&mut Records> {

@@ -1,4 +1,4 @@
-//! A change of users, rights or bans is confirmed only when a majority of the nodes has it on disk (ADR 0169).
+//! A change of users, rights or bans, or the deletion of a retained message, is confirmed only when a majority of the nodes has it on disk (ADR 0169).
 
 use node::Node;
 

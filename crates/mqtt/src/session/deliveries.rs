@@ -32,6 +32,19 @@ impl Session {
         self.skip_id_if_dropped(options.qos, outcome)
     }
 
+    /// Like [`Session::deliver_queued`], but a message that is not sent uses up no packet identifier. Returns whether it was sent.
+    #[cold]
+    pub fn offer_queued(
+        &mut self,
+        mut message: &Message,
+        options: &DeliveryOptions<'_>,
+        epoch: Epoch,
+        out: &mut OutputBuffer,
+    ) -> bool {
+        let outcome = self.outgoing.deliver(self.capabilities(), &message.view(), &mut message, options, epoch, out);
+        outcome == DeliveryOutcome::Sent
+    }
+
     /// A dropped message uses up a packet identifier, as if it had been sent [MQTT-3.1.2-25]. Clients of Mosquitto see the same
     /// gap, because Mosquitto numbers messages on arrival.
     #[inline(always)]

@@ -32,7 +32,7 @@ impl Control {
                 for (key, value) in records {
                     self.machine.input(|node, now, fx| node.write_map_record(ACCESS, &key, value.as_deref(), now, fx));
                     if syncs && decides_access(&key) {
-                        self.machine.secure_record(&key);
+                        self.machine.secure_record(ACCESS, &key);
                     }
                 }
                 self.reply_when_on_disk(reply, syncs);
@@ -138,6 +138,7 @@ impl Control {
         let deleted = self.shared.retained.write().delete(topic);
         if let Some(stamp) = deleted {
             self.announce(RETAINED, topic.as_bytes(), stamp);
+            self.machine.secure_record(RETAINED, topic.as_bytes());
             self.data().release_retained_lock();
         }
         deleted.is_some()

@@ -71,7 +71,7 @@ impl Node {
         self.control.ask(|reply| RecordCommand::Write { records, syncs: true, reply })
     }
 
-    /// Waits until a majority of the nodes has synced all users, rights and bans that [`Node::write_records`] has changed so far.
+    /// Waits until a majority of the nodes has synced all earlier changes of users, rights and bans, and those of [`Node::delete_retained`].
     /// The answer is then empty. Otherwise it names the nodes that lack some of them.
     pub fn await_majority(&self) -> oneshot::Receiver<Vec<cluster::NodeName>> {
         self.control.ask(RecordCommand::AwaitMajority)

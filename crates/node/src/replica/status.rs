@@ -361,7 +361,7 @@ impl ReplicaHost {
 }
 
 fn queue_status(queue: QueueMetrics, now: Now) -> QueueStatus {
-    let QueueMetrics { name, messages, bytes, bytes_max, refuses, oldest } = queue;
+    let QueueMetrics { name, messages, bytes, bytes_max, refuses, oldest, .. } = queue;
     QueueStatus { name, messages, bytes, bytes_max, refuses, age_ms: now.unix.saturating_sub(oldest) }
 }
 
@@ -376,14 +376,22 @@ fn queue_high_message((count, mut queues): (usize, Vec<QueueMetrics>)) -> Option
     let next = match (queues.iter().any(|queue| !queue.refuses), queues.iter().any(|queue| queue.refuses)) {
         (false, false) => return None,
         (true, false) => "drops its oldest messages",
+        (false, true) if queues.iter().any(|queue| queue.yields) => {
+            "holds its publishers back, but drops its oldest messages for new ones that others take too"
+        }
         (false, true) => "holds its publishers back",
         (true, true) => "drops its oldest messages or holds its publishers back (mqueue_overflow)",
     };
     queues.sort_by_key(|queue| std::cmp::Reverse(queue.bytes));
-    let named = queues.iter().take(NAMED_MAX).map(|QueueMetrics { name, bytes, bytes_max, .. }| {
-        let limit = if *bytes_max > 0 { format!("/{}", size(*bytes_max)) } else { String::new() };
-        format!("{:?} {}{limit}", &name[..name.floor_char_boundary(NAME_BYTES_MAX)], size(*bytes))
-    });
+    let named =
+        queues.iter().take(NAMED_MAX).map(|QueueMetrics { name, messages, messages_max, bytes, bytes_max, .. }| {
+            let fill = match *bytes_max {
+                _ if (1..=*messages).contains(messages_max) => format!("{messages}/{messages_max} messages"),
+                0 => size(*bytes),
+                max => format!("{}/{}", size(*bytes), size(max)),
+            };
+            format!("{:?} {fill}", &name[..name.floor_char_boundary(NAME_BYTES_MAX)])
+        });
     // Name only a client id that is safe to paste into a shell. The names of shared groups and streams never are.
     let is_plain = |name: &&str| {
         name.len() <= NAME_BYTES_MAX

@@ -15,8 +15,8 @@ use broker::routing::routes::{Destination, Interest};
 use broker::sessions::handoff::holders::HolderChange;
 use broker::streams::readers::Demand;
 use broker::{
-    AllowedPackets, Completion, ConnId, ConnectionEffects, ConnectionEndCause, DropReason, Drops, Event,
-    InterestChange, NodeEffects, ObserverEffects, PeerEffects, Pressure, RetainedWait, RouteSyncScope, Stamp,
+    AllowedPackets, BackpressureLookup, Completion, ConnId, ConnectionEffects, ConnectionEndCause, DropReason, Drops,
+    Event, InterestChange, NodeEffects, ObserverEffects, PeerEffects, Pressure, RetainedWait, RouteSyncScope, Stamp,
     StorageEffects, Ticket,
 };
 use control::lifecycle::LifecyclePhase;
@@ -623,6 +623,10 @@ impl ObserverEffects for ShardEffects {
             self.observers.follow_up_topics.clear();
         }
         Some(message)
+    }
+
+    fn preview_follow_ups(&self, event: &Event<'_>, of: BackpressureLookup<'_>) -> Result<Vec<Message>, DropReason> {
+        self.observers.preview(event, self.epoch, of)
     }
 
     fn drain_records(&mut self, take: impl FnMut(&mut broker::replica::Records)) {

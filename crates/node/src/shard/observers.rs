@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use broker::replica::{Buffer, Records};
+use broker::replica::Records;
 use broker::{
-    ClientIdentity, ClientNames, DropReason, Event, EventKind, Profile, Rewritable, Rewritten, Selection, Selector,
+    BackpressureLookup, ClientIdentity, ClientNames, DropReason, Event, EventKind, Profile, Rewritable, Rewritten,
+    Selection, Selector,
 };
 use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
@@ -74,9 +75,14 @@ pub trait Observer: Any + Send {
     }
 
     /// Checks for back-pressure: calls `of` for each sink buffer that would get a record of this [`Event::Published`], and
-    /// returns the first reason for a refusal.
-    fn backpressure(&self, _event: &Event<'_>, _now: Epoch, _of: BackpressureLookup<'_>) -> Option<DropReason> {
-        None
+    /// returns the first reason for a refusal. Without one, returns the messages that the observer would publish.
+    fn preview(
+        &self,
+        _event: &Event<'_>,
+        _now: Epoch,
+        _of: BackpressureLookup<'_>,
+    ) -> Result<Vec<Message>, DropReason> {
+        Ok(Vec::new())
     }
 
     /// Returns the sink records that the observer has produced; the shard takes them after events. The message that caused
@@ -105,9 +111,6 @@ pub trait Observer: Any + Send {
         false
     }
 }
-
-/// A function that returns the reason why a sink buffer currently accepts no records (back-pressure), if any.
-pub type BackpressureLookup<'a> = &'a dyn Fn(&Buffer, Option<u64>) -> Option<DropReason>;
 
 /// Guard that delays the acknowledgement of a message until the guard is dropped, on any thread.
 pub struct AckHold(pub(super) Box<dyn Fn() + Send + Sync>);
@@ -201,12 +204,27 @@ impl Observers {
         next
     }
 
-    pub(super) fn backpressure(&self, event: &Event<'_>, now: Epoch, of: BackpressureLookup<'_>) -> Option<DropReason> {
-        let (client, message) = event.client_and_message();
-        self.selection
-            .matching_observers(event.kind(), client, message)
-            .into_iter()
-            .find_map(|at| self.list[at].1.backpressure(event, now, of))
+    /// [`Observer::preview`] of all observers. Each also sees the follow-ups of the others.
+    pub(super) fn preview(
+        &self,
+        event: &Event<'_>,
+        now: Epoch,
+        of: BackpressureLookup<'_>,
+    ) -> Result<Vec<Message>, DropReason> {
+        let ((client, message), mut all) = (event.client_and_message(), Vec::new());
+        for at in self.selection.matching_observers(event.kind(), client, message) {
+            for follow_up in self.list[at].1.preview(event, now, of)? {
+                let (message, is_retained) = (&follow_up.view(), false);
+                let event = Event::Published { client: None, message, is_retained, is_dup: false, is_lowered: false };
+                let others = self.selection.matching_observers(event.kind(), None, Some(message));
+                others
+                    .into_iter()
+                    .filter(|it| *it != at)
+                    .try_for_each(|it| self.list[it].1.preview(&event, now, of).map(drop))?;
+                all.push(follow_up);
+            }
+        }
+        Ok(all)
     }
 
     pub(super) fn take_records(&mut self, take: impl FnMut(&mut Records)) {

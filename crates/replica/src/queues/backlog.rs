@@ -273,13 +273,25 @@ impl Backlog {
         }
     }
 
-    /// False if no item has expired at this time.
-    pub fn may_have_expired(&self, unix: u64) -> bool {
-        self.blocks.iter().any(|block| block.expires_at <= unix)
+    /// False if [`Backlog::remove_expired`] would remove nothing at this time.
+    pub fn may_lose_expired(&self, unix: u64) -> bool {
+        (self.len, self.gaps) != (1, 1) && self.blocks.iter().any(|block| block.expires_at <= unix)
     }
 
-    pub fn remove_expired(&mut self, unix: u64) {
-        self.retain_in_blocks(|block| block.expires_at <= unix, |item| item.expires_at() > unix);
+    /// With `keeps_gaps`, the mark of a gap passes to the next item that stays. Without such an item, the expired one stays.
+    pub fn remove_expired(&mut self, unix: u64, keeps_gaps: bool) {
+        let marked = Cell::new(None);
+        let stays = |item: &mut QueueItem| {
+            let is_expired = item.expires_at() <= unix;
+            if is_expired && keeps_gaps && item.is_after_gap() {
+                marked.set(Some(*item));
+            } else if !is_expired && marked.take().is_some() {
+                item.affinity = AFTER_GAP;
+            }
+            !is_expired
+        };
+        self.retain_in_blocks(|block| block.expires_at <= unix || marked.get().is_some(), stays);
+        marked.take().iter().for_each(|item| self.push(item));
     }
 
     /// Filters the items of the blocks that `is_searched` selects. The predicate `stays` may change only the affinity of an
@@ -309,7 +321,7 @@ impl Backlog {
         self.bytes = self.bytes.wrapping_add_signed(i64::from(sign) * item.bytes() as i64);
         self.qos0 = self.qos0.wrapping_add_signed(sign * i32::from(item.qos() == 0));
         self.grouped = self.grouped.wrapping_add_signed(sign * i32::from(item.group != 0));
-        self.gaps = self.gaps.wrapping_add_signed(sign * i32::from(item.affinity == AFTER_GAP));
+        self.gaps = self.gaps.wrapping_add_signed(sign * i32::from(item.is_after_gap()));
         debug_assert!(u64::from(self.qos0.max(self.grouped)) <= self.len, "the totals count the same items");
     }
 }
@@ -396,7 +408,7 @@ mod tests {
                     backlog.prepend(new.iter().copied().collect());
                     new.iter().rev().for_each(|item| plain.push_front(*item));
                 }
-                2 => _ = (backlog.remove_expired(unix), plain.retain(|item| item.expires_at() > unix)),
+                2 => _ = (backlog.remove_expired(unix, false), plain.retain(|item| item.expires_at() > unix)),
                 _ => new.iter().for_each(|_| assert_eq!(backlog.pop(), plain.pop_front())),
             }
             backlog.dedup_all_blocks(&mut pool);

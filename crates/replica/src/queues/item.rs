@@ -50,6 +50,10 @@ impl QueueItem {
         self.stored.map_or(0, |stored| stored.blob.len.into())
     }
 
+    pub fn is_after_gap(&self) -> bool {
+        self.affinity == AFTER_GAP
+    }
+
     pub fn qos(&self) -> u8 {
         Options::unpack(self.options).qos
     }
@@ -134,15 +138,23 @@ impl Delivery {
     /// Adds the user property that tells the consumer of a drop, if this is the message after it.
     #[inline]
     pub fn with_gap_told(self) -> Delivery {
-        if self.item.affinity == AFTER_GAP { Delivery { message: self.message.map(after_gap), ..self } } else { self }
+        if self.item.is_after_gap() { Delivery { message: self.message.as_ref().map(after_gap), ..self } } else { self }
     }
 }
 
+/// True if a message has the user property that tells of a drop.
+pub fn tells_of_gap(message: &Message) -> bool {
+    message.view().properties.iter().any(|it| matches!(it, Property::User((GAP_PROPERTY, _))))
+}
+
+/// The message with that property.
 #[cold]
-fn after_gap(message: Message) -> Message {
+pub fn after_gap(message: &Message) -> Message {
     let view = message.view();
     let mut list = view.properties.raw().to_vec();
-    Property::User((GAP_PROPERTY, "true")).write(&mut list);
+    if !tells_of_gap(message) {
+        Property::User((GAP_PROPERTY, "true")).write(&mut list);
+    }
     MessageRef { properties: Properties::from_trusted_bytes(&list), ..view }.to_message()
 }
 

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use crate::queues::backlog::Backlog;
-use crate::queues::item::{AFTER_GAP, BufferRecordId, QueueItem};
+use crate::queues::item::{BufferRecordId, QueueItem};
 use crate::queues::pace::DeliveryRate;
 use crate::queues::room::QueueRoom;
 use crate::request::{AUTO, BacklogSize};
@@ -305,7 +305,7 @@ impl QueueContents {
 
     /// True if the consumer has yet to acknowledge a message that tells it of a drop.
     pub fn has_gap(&self) -> bool {
-        self.backlog.gaps > 0 || self.window.iter().any(|item| item.affinity == AFTER_GAP)
+        self.backlog.gaps > 0 || self.window.iter().any(QueueItem::is_after_gap)
     }
 
     /// The number of messages from shared groups.

@@ -28,7 +28,11 @@ pub struct QueueMetrics {
     pub bytes: u64,
     /// The byte limit of the queue; 0 means no limit.
     pub bytes_max: u64,
+    /// The limit by count; 0 means no limit.
+    pub messages_max: u64,
     pub refuses: bool,
+    /// True if it refuses, but drops for a message that others take too.
+    pub yields: bool,
     /// The time at which the queue's first message was published, in milliseconds since 1970.
     pub oldest: u64,
 }
@@ -49,7 +53,9 @@ impl QueueMetrics {
             messages,
             bytes,
             bytes_max: limits.bytes,
+            messages_max: limits.count_max(),
             refuses: limits.refuses,
+            yields: limits.holds(),
             oldest,
         }
     }
@@ -128,7 +134,7 @@ impl Sweep {
             // Streams and dead letters wait for nobody, and keep expired messages.
             let kept = owner.slot().and_then(|slot| sessions.declared.by_slot.get(&slot));
             self.unfinished.add(name, &queue, kept, sessions.counters.room);
-            if self.expires && kept.is_none() && queue.backlog.may_have_expired(now.unix) {
+            if self.expires && kept.is_none() && queue.backlog.may_lose_expired(now.unix) {
                 owner.slot().map_or(Extension::ExpireInGroup(name), Extension::Expire).encode_into(&mut requests);
             }
         }

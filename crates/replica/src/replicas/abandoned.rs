@@ -50,8 +50,8 @@ impl Replica {
     fn abandoned_sessions(&self, usage: Usage) -> impl Iterator<Item = Candidate<(SessionGroup, u32)>> {
         self.sessions().table.iter().filter_map(move |(slot, session)| {
             let SessionPresence::Detached { time, .. } = session.presence else { return None };
-            let key = (self.session_group, slot);
-            Some(Candidate::new(key, &session.id, facts_if_abandoned(session)?.username, time, usage(session.size())))
+            let (key, facts) = ((self.session_group, slot), facts_if_abandoned(session)?);
+            Some(Candidate::new(key, &session.id, (facts.username, facts.peer.ip()), time, usage(session.size())))
         })
     }
 

@@ -177,7 +177,7 @@ impl Sessions {
         let expired = Vec::from_iter(waiting.filter(|job| job.expires_at() <= unix));
         self.spend_budget(expired.len() as u64);
         expired.into_iter().for_each(|job| self.add_dead_letter(letters, job, Failure::Expired));
-        self.change_work_queue(key, |editor| editor.queue.backlog.remove_expired(unix));
+        self.change_work_queue(key, |editor| editor.queue.backlog.remove_expired(unix, false));
     }
 
     pub(super) fn time_out_worker(&mut self, slot: u32, progress: u64) {

@@ -95,22 +95,25 @@ impl QueueFill {
     }
 }
 
-/// Cuts a backlog to its limits after it has got `count` messages with `bytes`, and returns the number of dropped messages. `before`
-/// is the fill before these messages, from machine version 6 on.
+/// Cuts a backlog to its limits after it has got `count` messages with `bytes`, and returns the number of dropped messages. Before
+/// these messages it had `earlier_qos0`, from machine version 3 on, and the fill `before`, from version 6 on.
 #[inline]
 fn keep_limits(
     queue: &mut Queue,
     (count, bytes): (u64, u64),
     room: QueueRoom,
-    before: Option<QueueFill>,
+    (earlier_qos0, before): (Option<u32>, Option<QueueFill>),
     mut report: impl FnMut(QueueItem),
 ) -> u64 {
+    let gaps = queue.backlog.gaps;
+    let of_qos0 = earlier_qos0.filter(|_| count > 0).map_or(0, |earlier| queue.limit_qos0(earlier, &mut report));
     let dropped = queue.free_capacity(count, bytes, room, &mut report);
-    if dropped > 0 && before.is_some() {
+    // A search for QoS 0 at each message would be too costly in a queue that stays full.
+    let shed = if count > 0 && before.is_some_and(|it| !it.is_full) { queue.shed_qos0(room, report) } else { 0 };
+    if (dropped > 0 || queue.backlog.gaps < gaps) && before.is_some() {
         queue.backlog.mark_gap();
     }
-    // A search for QoS 0 at each message would be too costly in a queue that stays full.
-    dropped + if count > 0 && before.is_some_and(|it| !it.is_full) { queue.shed_qos0(room, report) } else { 0 }
+    of_qos0 + dropped + shed
 }
 
 impl Sessions {
@@ -160,9 +163,8 @@ impl Sessions {
         let dropped = match u64::from(queue_max) {
             _ if queue.backlog.len == 0 => 0,
             _ if is_current => {
-                let mut report = |item| reported.iter_mut().for_each(|all| all.push(item));
-                let of_qos0 = if limits_qos0 && count > 0 { queue.limit_qos0(earlier_qos0, &mut report) } else { 0 };
-                of_qos0 + keep_limits(queue, (count, bytes), room, has_version_6.then_some(before), report)
+                let earlier = (limits_qos0.then_some(earlier_qos0), has_version_6.then_some(before));
+                keep_limits(queue, (count, bytes), room, earlier, |it| reported.iter_mut().for_each(|all| all.push(it)))
             }
             0 => 0,
             max => (max..queue.backlog.len).filter_map(|_| queue.backlog.pop()).count() as u64,
@@ -213,11 +215,10 @@ impl Sessions {
         };
         let (result, (count, bytes)) = (change(&mut editor), editor.published);
         debug_assert!(queue.window.is_empty(), "no connection gets messages directly from a work queue");
-        let (limits_qos0, has_version_6) = (self.has_version_3() && count > 0, self.has_version_6());
-        let mut report =
+        let earlier = (self.has_version_3().then_some(earlier_qos0), self.has_version_6().then_some(before));
+        let report =
             |item| self.trace_items([item], (None, Some(&*key)), QueueStepKind::Dropped(DropReason::QueueFull));
-        let of_qos0 = if limits_qos0 { queue.limit_qos0(earlier_qos0, &mut report) } else { 0 };
-        let dropped = of_qos0 + keep_limits(&mut queue, (count, bytes), room, has_version_6.then_some(before), report);
+        let dropped = keep_limits(&mut queue, (count, bytes), room, earlier, report);
         let after = QueueFill::from_queue(&queue, room);
         if queue.len() > 0 {
             self.work_queues.insert(Arc::clone(&key), queue);
@@ -262,7 +263,7 @@ impl Sessions {
         let change = |editor: &mut QueueEditor<'_>| {
             let mut has_gap = false;
             let dropped = cut(editor, &mut |item| {
-                has_gap |= item.qos() > 0;
+                has_gap |= item.qos() > 0 || item.is_after_gap();
                 items.extend((is_reported && items.len() < UNREAD_DROPS_MAX).then_some(item));
             });
             if has_gap && marks_gap {

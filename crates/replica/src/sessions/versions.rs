@@ -27,6 +27,7 @@ use crate::notice::Notice;
 use crate::queues::item::QueueItem;
 use crate::queues::pace::DeliveryRate;
 use crate::queues::room::QueueRoom;
+use crate::queues::walk::QueueOwner;
 use crate::relays::formats;
 use crate::request::{BacklogSize, CheckedMessageBytes, Extension, Recipient, Request};
 use crate::run::RequestReader;
@@ -105,16 +106,15 @@ impl Sessions {
             Extension::Expire(slot)
                 if self.table.pages.get(slot).is_some() && !self.declared.by_slot.contains_key(&slot) =>
             {
-                self.remove_expired(slot, unix)
+                self.report_expired(slot);
+                self.remove_expired(&QueueOwner::Session(slot), unix);
             }
             Extension::ExpireInGroup(key) if let Some((letters, _)) = self.declared.queue(key) => {
                 self.expire_jobs(key, letters)
             }
             Extension::ExpireInGroup(key) => {
                 self.report_expired_work(key);
-                self.count_expired(|all| {
-                    all.change_work_queue(key, |editor| editor.queue.backlog.remove_expired(unix))
-                });
+                self.remove_expired(&QueueOwner::Group(key.into()), unix);
             }
             Extension::Import { subscribes, past } => {
                 if let Some(Request::Adopt(adopted)) = others.next_request()
@@ -204,19 +204,19 @@ impl Sessions {
         }
     }
 
-    fn remove_expired(&mut self, slot: u32, unix: u64) {
-        self.report_expired(slot);
-        self.count_expired(|all| {
-            all.change_queue(slot, |editor| {
-                editor.queue.backlog.remove_expired(unix);
-                editor.dedup_all_blocks();
-            })
-        });
-    }
-
-    fn count_expired(&mut self, remove: impl FnOnce(&mut Sessions)) {
+    fn remove_expired(&mut self, owner: &QueueOwner, unix: u64) {
         let before = self.queued;
-        remove(self);
+        let keeps_gaps = self.has_version_6() && self.queue_of(owner).is_some_and(|(_, queue)| queue.backlog.gaps > 0);
+        self.work.needs_new_version |= keeps_gaps;
+        match owner {
+            QueueOwner::Session(slot) => self.change_queue(*slot, |editor| {
+                editor.queue.backlog.remove_expired(unix, keeps_gaps);
+                editor.dedup_all_blocks();
+            }),
+            QueueOwner::Group(key) => {
+                self.change_work_queue(key, |it| it.queue.backlog.remove_expired(unix, keeps_gaps))
+            }
+        }
         if self.at.is_author {
             self.notify_shard(0, Notice::Expired(before - self.queued));
         }

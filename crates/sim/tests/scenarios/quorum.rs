@@ -8,6 +8,7 @@ mod delayed;
 mod disks;
 mod dividing;
 mod failures;
+mod gaps;
 mod groups;
 mod guests;
 mod holding;
@@ -44,6 +45,8 @@ mod wills;
 
 use std::ops::RangeInclusive;
 
+use broker::access::Verdict;
+use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use broker::replica::{SessionGroup, SessionGroups};
 use mqtt::packet::AckKind;
 use mqtt::{Property, Reason, Version};
@@ -65,6 +68,16 @@ fn quorum_with(count: usize, set: impl FnOnce(&mut Config)) -> Cluster {
 /// Starts two nodes that go on alone after 2 s. Only the undivided group does that, so they have one session group in any case.
 fn undivided_pair() -> Cluster {
     Cluster::with(2, |config| (config.alone_after_ms, config.session_groups) = (Some(2_000), 1))
+}
+
+/// An ACL that allows everything else.
+fn denying(operations: Operations, topic: &str) -> Rules {
+    let rule = |verdict, operations, topic| {
+        let (clients, conditions) = (ClientMatcher::All, Conditions::default());
+        Rule { verdict, clients, operations, conditions, topics: vec![Topics::parse(topic)] }
+    };
+    let allowed = [Operations::Publish, Operations::Subscribe].map(|it| rule(Verdict::Allow, it, "#"));
+    Rules([rule(Verdict::Deny, operations, topic)].into_iter().chain(allowed).collect())
 }
 
 /// Connects with a persistent session.

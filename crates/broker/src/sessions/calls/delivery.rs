@@ -208,6 +208,11 @@ impl Shard {
             _ if matches!(client.durability.0, Durability::Quorum { .. }) => {
                 return self.enqueue_live_qos0(slot, queued.clear_id_if_shared(), fx);
             }
+            // This message may wait only to tell of a gap.
+            _ if client.mailbox.has_gap() && client.mailbox.is_empty() => {
+                self.enqueue(slot, queued.clear_id_if_shared(), fx);
+                return self.send_from_mailbox(slot, fx);
+            }
             _ => return self.enqueue(slot, queued.clear_id_if_shared(), fx),
         };
         queue.push_back(queued);

@@ -134,20 +134,6 @@ impl ShardSessions {
         }
     }
 
-    /// Returns true if a message of QoS 1 or 2 now waits for a full queue, or behind one that does. MQTT 5.0 can refuse it, and so
-    /// waits only for a moment. A gateway has to answer its own client, and never waits.
-    #[inline]
-    pub(crate) fn hold_publish(
-        &mut self,
-        (slot, clients): (u32, &mut Directory),
-        (ack, is_dup): (AckTicket, bool),
-        message: &MessageRef<'_>,
-        now: Now,
-        fx: &mut impl Effects,
-    ) -> bool {
-        self.outbox.holds.may_hold && self.outbox.hold((slot, &mut clients[slot]), (ack, is_dup), message, now, fx)
-    }
-
     /// True if the connection with this serial number must not be read, as the Raft log holds it back.
     #[inline]
     pub(crate) fn is_slowed(&self, serial: u64) -> bool {
@@ -172,6 +158,19 @@ impl ShardSessions {
 }
 
 impl Shard {
+    /// See [`Shard::hold`].
+    #[inline]
+    pub(crate) fn hold_publish(
+        &mut self,
+        slot: u32,
+        ack: AckTicket,
+        message: &MessageRef<'_>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> bool {
+        self.sessions.outbox.holds.may_hold && self.hold(slot, ack, message, now, fx)
+    }
+
     /// Refuses a QoS 2 message of a replicated session before its dispatch, if a Raft log would refuse it. Other subscribers would
     /// otherwise get it again with each attempt. Returns true if the message is refused.
     #[inline(never)]

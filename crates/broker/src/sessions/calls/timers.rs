@@ -16,8 +16,11 @@ impl Shard {
     pub(crate) fn expire_session_waits(&mut self, now: Now, fx: &mut impl Effects) {
         self.sessions.dedup.expire(now);
         self.expire_waits(now, fx);
-        while let Some((packet, message)) = self.sessions.outbox.next_released(&self.clients, now) {
-            self.resume_publish(packet, message, ReviewResult::Keep, now, fx);
+        while self.sessions.outbox.holds.check_at.is_some_and(|at| at <= now)
+            && let Some((packet, held)) =
+                self.sessions.outbox.next_released((&self.clients, &self.subscriptions), now, fx)
+        {
+            self.resume_publish(packet, held, ReviewResult::Keep, now, fx);
             let is_connected = self.clients.conn_with_serial(packet.slot, packet.serial).is_some();
             if is_connected && !self.sessions.outbox.holds.has_publisher(packet.serial) {
                 self.resume_after_ack(packet.slot, packet.conn, now, fx);

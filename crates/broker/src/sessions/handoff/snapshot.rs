@@ -97,7 +97,7 @@ impl MigrationDedup {
         let mut session = MovingSession {
             created_at: client.info.created_at,
             expiry_secs: client.expiry,
-            messages: self.in_doubt_messages(slot).iter().chain(client.mailbox.iter()).cloned().collect(),
+            messages: self.in_doubt_messages(slot).iter().cloned().chain(client.mailbox.copies()).collect(),
             will: allowed_will.map(|will| (will.message.clone(), will.delay)),
             replays: client.mailbox.replays().cloned().chain(readers).collect(),
             marks: publications.recent_marks(now.0 / 1000),

@@ -171,7 +171,7 @@ impl Shard {
             if item.group != 0 && self.subscriptions.streams.catalog.has_queues() {
                 self.sessions.outbox.reject_job(slot, packet_id(item.position), Failure::Expired);
             }
-            self.sessions.outbox.mark_item_skipped(slot, &item);
+            self.skip_item(slot, &item);
             return feed.unread.pop_front().is_some();
         }
         if is_repeated
@@ -217,7 +217,7 @@ impl Shard {
             if options.qos < 2 {
                 let step = PassStep::after(PassStep::from_affinity(item.affinity));
                 self.withhold(slot, &QueuedMessage::new(denied, options, item.group), reason, step, fx);
-                return self.sessions.outbox.mark_item_skipped(slot, &item);
+                return self.skip_item(slot, &item);
             }
             // The client may have got the message, so it gets the PUBREL that frees the packet identifier.
             self.reporter().record_drop(Some(slot), &denied.view(), reason, fx);
@@ -229,7 +229,7 @@ impl Shard {
             &to_delivery_options(options, &[options.identifier], item.group),
         );
         if options.qos == 0 || !session.retransmit(entry, fx.epoch(), fx.out(*conn)) {
-            self.sessions.outbox.mark_item_skipped(slot, &item);
+            self.skip_item(slot, &item);
         } else if self.subscriptions.wants_event(EventKind::Delivered) {
             self.clients.report_resent(slot, 1, fx);
         }
@@ -238,7 +238,7 @@ impl Shard {
     /// Sends or queues a message from the Raft log. In a replicated session, its queue position serves as its publication
     /// id.
     fn enqueue_from_raft_log(&mut self, slot: u32, next: Delivery, fx: &mut impl Effects) {
-        let affinity = next.item.affinity;
+        let item = next.item;
         let (Some(queued), Some(attachment)) =
             (QueuedMessage::from_delivery(next.with_gap_told()), self.sessions.outbox.attachment_mut(slot))
         else {
@@ -249,7 +249,7 @@ impl Shard {
         let is_checked = queued.publication.0 < attachment.checked_until
             || self.clients[slot].is_barred_from_message(&queued.message);
         if is_checked && self.drops_at_resume_check(slot, &queued, rights, fx) {
-            return self.sessions.outbox.report_drop_to_raft_log(slot, &queued);
+            return self.skip_item(slot, &item);
         }
         if !self.clients[slot].verdicts.reads_all
             && self.acl().denies_delivery(
@@ -260,11 +260,19 @@ impl Shard {
                 fx,
             )
         {
-            self.pass_on_denied(Some(slot), &queued, PassStep::after(PassStep::from_affinity(affinity)), fx);
-            return self.sessions.outbox.report_drop_to_raft_log(slot, &queued);
+            self.pass_on_denied(Some(slot), &queued, PassStep::after(PassStep::from_affinity(item.affinity)), fx);
+            return self.skip_item(slot, &item);
         }
         self.stats.messages_delivered += 1;
         self.send_or_enqueue(slot, queued, fx);
+    }
+
+    /// Tells the Raft log that the client will not get an item. If that follows a gap, the next message tells of it.
+    fn skip_item(&mut self, slot: u32, item: &QueueItem) {
+        if item.is_after_gap() {
+            self.clients[slot].mailbox.set_gap(true);
+        }
+        self.sessions.outbox.mark_item_skipped(slot, item);
     }
 
     /// Counts a message from the Raft log as dropped and returns true, if it has to be withheld.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use model::routing::groups::group_tag;
 use model::routing::routes::{Member, split_shared_filter};
-use mqtt::{Message, Now};
+use mqtt::{Message, Now, Reason};
 use replica::shortage::marks::Mark;
 
 use crate::Selection;
@@ -50,10 +50,13 @@ pub(in crate::sessions) struct Holds {
     pub has_released: bool,
 }
 
+/// A message that waits, or the answer to one that is dropped. That must not overtake earlier answers [MQTT-4.6.0-2].
+pub(in crate::sessions) type Held = Result<Message, Reason>;
+
 #[derive(Default)]
 pub(super) struct HeldPublisher {
     /// Each message with the time at which it goes on in any case.
-    pub messages: VecDeque<(PostponedPacket, Message, Now)>,
+    pub messages: VecDeque<(PostponedPacket, Held, Now)>,
     pub bytes: usize,
     /// True from the time at which the messages have reached their limit until all have gone on.
     pub is_paused: bool,

@@ -1,20 +1,21 @@
-//! A full queue holds its publishers back (ADR 0167). Their messages wait here before the dispatch, while their connections are still
-//! read. A message that others take too passes a queue with `auto`, which drops its oldest for it.
+//! A full queue or buffer holds its publishers back (ADR 0167, 0185). Their messages wait here before the dispatch, while their
+//! connections are still read. A message that others take too passes a queue with `auto`, which drops its oldest for it.
 
-use model::DropReason;
 use model::timing::shard::{HOLD_CHECK_MS, HOLD_MS};
+use model::{ConnId, DropReason};
 use mqtt::session::AckTicket;
-use mqtt::{Message, MessageRef, Now, QoS};
+use mqtt::{Message, MessageRef, Now, QoS, Reason};
 use replica::SessionGroup;
 use replica::request::{Extension, Publisher};
 use replica::shortage::marks::Mark;
 use smallvec::SmallVec;
 
-use super::hold_state::MarkedBy;
+use super::hold_state::{Held, MarkedBy};
 use super::outbox::RaftOutbox;
 use crate::clients::client::{Client, State};
 use crate::observers::review::PostponedPacket;
-use crate::{Directory, Effects};
+use crate::routing::subscriptions::Subscriptions;
+use crate::{Directory, Effects, Event, Profile, Shard};
 
 /// Bytes of the held messages of one connection above which it is not read.
 const HELD_BYTES_MAX: usize = 1 << 20;
@@ -75,63 +76,125 @@ impl RaftOutbox {
 }
 
 /// The messages that wait.
-impl RaftOutbox {
-    /// See [`crate::sessions::ShardSessions::hold_publish`].
+impl Shard {
+    /// Returns true if a message of QoS 1 or 2 now waits for room, or behind one that does. MQTT 5.0 can refuse it, and so waits only
+    /// for a moment. A gateway has to answer its own client, and never waits.
     #[inline(never)]
     pub(in crate::sessions) fn hold(
         &mut self,
-        (slot, client): (u32, &mut Client),
-        (ack, is_dup): (AckTicket, bool),
+        slot: u32,
+        ack: AckTicket,
         message: &MessageRef<'_>,
         now: Now,
         fx: &mut impl Effects,
     ) -> bool {
-        let (serial, is_v5) = (client.serial, client.info.version.is_v5());
-        let until = if is_v5 { self.holds.changed_at.plus(HOLD_MS) } else { Now(u64::MAX) };
-        let holds = |group: SessionGroup| {
-            self.hold_reason(group, message.topic).is_some()
-                || (!is_v5 && self[group].has_mark(Mark::Refuses, message.topic))
+        let (outbox, client) = (&self.sessions.outbox, &self.clients[slot]);
+        let is_v5 = client.info.version.is_v5();
+        let until = if is_v5 { outbox.holds.changed_at.plus(HOLD_MS) } else { Now(u64::MAX) };
+        let may_wait =
+            now < until && client.info.listener.gateway.is_none() && !self.settings.is_delayed(message.topic);
+        let lacks_room = || {
+            outbox.holds_topic(message.topic, is_v5)
+                || outbox.holds_for_observers(client, message, &self.subscriptions, fx)
         };
-        let may_wait = now < until && client.info.listener.gateway.is_none();
-        let waits = self.holds.publishers.contains_key(&serial) || (may_wait && self.groups().iter().any(holds));
-        let (true, State::Connected { conn, session }) = (waits, &mut client.state) else { return false };
+        let waits = outbox.holds.has_publisher(client.serial) || (may_wait && lacks_room());
+        if waits {
+            self.add_held(slot, ack, Ok(message.to_message()), until, fx);
+            self.sessions.outbox.holds.check_at.get_or_insert(now.plus(HOLD_CHECK_MS));
+        }
+        waits
+    }
+
+    /// Returns true if the answer to a dropped message now waits behind the held messages of its publisher.
+    #[cold]
+    pub(crate) fn answer_behind_held(
+        &mut self,
+        slot: u32,
+        ack: AckTicket,
+        reason: Reason,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let waits = ack.qos() > QoS::AtMostOnce && self.sessions.outbox.holds.has_publisher(self.clients[slot].serial);
+        if waits {
+            self.add_held(slot, ack, Err(reason), Now(0), fx);
+        }
+        waits
+    }
+
+    fn add_held(&mut self, slot: u32, ack: AckTicket, held: Held, until: Now, fx: &mut impl Effects) {
+        let (client, is_dup) = (&mut self.clients[slot], self.source.is_dup);
+        let (serial, State::Connected { conn, session }) = (client.serial, &mut client.state) else { return };
         // The session may be stored or handed off meanwhile. A resent PUBLISH must then count as new.
         session.forget_publish(ack);
-        let own = self.holds.publishers.entry(serial).or_default();
+        let own = self.sessions.outbox.holds.publishers.entry(serial).or_default();
         // Some clients repeat an unanswered PUBLISH on the same connection.
         if is_dup && own.messages.iter().any(|(earlier, ..)| earlier.ack.packet_id() == ack.packet_id()) {
-            return true;
+            return;
         }
-        let (packet, message) =
-            (PostponedPacket { conn: *conn, slot, serial, ack, is_dup, was_held: true }, message.to_message());
-        own.bytes += held_bytes(&message);
-        own.messages.push_back((packet, message, until));
+        own.bytes += held_bytes(&held);
+        own.messages.push_back((
+            PostponedPacket { conn: *conn, slot, serial, ack, is_dup, was_held: true },
+            held,
+            until,
+        ));
         own.is_paused |= own.bytes > HELD_BYTES_MAX;
         if own.is_paused {
             fx.pause(*conn);
         }
-        self.holds.check_at.get_or_insert(now.plus(HOLD_CHECK_MS));
-        true
     }
 
-    /// Takes the next message that may go on, while a check is due. The check ends with `None`.
-    #[inline]
+    /// Returns true if a PUBLISH that has met a full buffer will wait in this shard, because its client cannot be refused.
+    pub fn holds_at_full_buffer(&mut self, conn: ConnId) -> bool {
+        let info = self.clients.slot_of_conn(conn).map(|slot| &self.clients[slot].info);
+        let (waits, holds) = (
+            info.is_some_and(|it| !it.version.is_v5() && it.listener.gateway.is_none()),
+            &mut self.sessions.outbox.holds,
+        );
+        (holds.may_hold, holds.may_postpone) = (holds.may_hold || waits, holds.may_postpone || waits);
+        waits
+    }
+}
+
+impl RaftOutbox {
+    fn holds_topic(&self, topic: &str, is_v5: bool) -> bool {
+        let holds =
+            |group| self.hold_reason(group, topic).is_some() || (!is_v5 && self[group].has_mark(Mark::Refuses, topic));
+        self.groups().iter().any(holds)
+    }
+
+    /// True if a message from before MQTT 5.0 would be refused for a full buffer, or for a full queue behind a `republish`.
+    fn holds_for_observers(
+        &self,
+        client: &Client,
+        message: &MessageRef<'_>,
+        subscriptions: &Subscriptions,
+        fx: &impl Effects,
+    ) -> bool {
+        let (by, is_retained) = (Some(Profile(client)), message.retain);
+        let event = Event::Published { client: by, message, is_retained, is_dup: false, is_lowered: false };
+        let is_held = |it: &Message| it.view().qos > QoS::AtMostOnce && self.holds_topic(it.view().topic, false);
+        // A follow-up passes a full queue if persistent consumers take the message itself.
+        let is_taken = || !self.groups_keeping(&message.to_message(), subscriptions, fx).is_empty();
+        !client.info.version.is_v5()
+            && match fx.preview_follow_ups(&event, &|buffer, key| self.backpressure(buffer, key)) {
+                Ok(follow_ups) => follow_ups.iter().any(is_held) && !is_taken(),
+                Err(reason) => reason == DropReason::BufferFull,
+            }
+    }
+
+    /// Takes the next message that may go on. Call it while a check is due, which ends with `None`.
+    #[inline(never)]
     pub(in crate::sessions) fn next_released(
         &mut self,
-        clients: &Directory,
+        view: (&Directory, &Subscriptions),
         now: Now,
-    ) -> Option<(PostponedPacket, Message)> {
-        self.holds.check_at.filter(|at| *at <= now)?;
-        self.continue_check(clients, now)
-    }
-
-    #[inline(never)]
-    fn continue_check(&mut self, clients: &Directory, now: Now) -> Option<(PostponedPacket, Message)> {
+        fx: &impl Effects,
+    ) -> Option<(PostponedPacket, Held)> {
         while self.holds.checked < CHECKED_MAX && (!self.holds.has_released || self.log_has_capacity()) {
             let next = self.holds.publishers.range(self.holds.next..).next().map(|(serial, _)| *serial);
             self.holds.next = next.unwrap_or(0);
             let Some(serial) = next else { break };
-            if let Some(released) = self.take_released(serial, clients, now) {
+            if let Some(released) = self.take_released(serial, view, now, fx) {
                 self.holds.has_released = true;
                 return Some(released);
             }
@@ -147,27 +210,37 @@ impl RaftOutbox {
     }
 
     /// Takes the oldest message of a publisher if it may go on. Forgets the messages of a connection that has ended.
-    fn take_released(&mut self, serial: u64, clients: &Directory, now: Now) -> Option<(PostponedPacket, Message)> {
-        let (packet, message, until) = self.holds.publishers.get(&serial)?.messages.front()?;
+    fn take_released(
+        &mut self,
+        serial: u64,
+        (clients, subscriptions): (&Directory, &Subscriptions),
+        now: Now,
+        fx: &impl Effects,
+    ) -> Option<(PostponedPacket, Held)> {
+        let (packet, held, until) = self.holds.publishers.get(&serial)?.messages.front()?;
         let client = clients.get(packet.slot).filter(|client| client.serial == serial);
-        let Some(State::Connected { session, .. }) = client.map(|client| &client.state) else {
+        let Some(client @ Client { state: State::Connected { session, .. }, .. }) = client else {
             self.holds.publishers.remove(&serial);
             return None;
         };
-        let is_refused = now < *until && self.refusal_reason(self.groups(), message.view().topic).is_some();
+        let is_refused = held.as_ref().map(Message::view).is_ok_and(|message| {
+            now < *until
+                && (self.refusal_reason(self.groups(), message.topic).is_some()
+                    || self.holds_for_observers(client, &message, subscriptions, fx))
+        });
         if is_refused || session.has_many_pending_acks() || self.is_slowed(serial) || !self.log_has_capacity() {
             return None;
         }
         let own = self.holds.publishers.get_mut(&serial)?;
-        let (packet, message, _) = own.messages.pop_front()?;
-        own.bytes -= held_bytes(&message);
+        let (packet, held, _) = own.messages.pop_front()?;
+        own.bytes -= held_bytes(&held);
         if own.messages.is_empty() {
             self.holds.publishers.remove(&serial);
         }
-        Some((packet, message))
+        Some((packet, held))
     }
 }
 
-fn held_bytes(message: &Message) -> usize {
-    size_of::<(PostponedPacket, Message, Now)>() + message.as_bytes().len()
+fn held_bytes(held: &Held) -> usize {
+    size_of::<(PostponedPacket, Held, Now)>() + held.as_ref().map_or(0, |message| message.as_bytes().len())
 }

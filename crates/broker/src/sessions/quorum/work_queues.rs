@@ -90,6 +90,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let affinity = next.item.affinity;
+        let next = if task.is_for_observers() { next } else { next.with_gap_told() };
         let Some(queued) = QueuedMessage::from_delivery(next) else {
             let count = usize::from(!task.is_for_observers());
             return self.record_group_drops("", count, DropReason::Damaged, fx);

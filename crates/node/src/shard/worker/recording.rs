@@ -27,6 +27,8 @@ impl Worker {
         let is_possible = self.shard.raft_log().has_backpressure()
             || self.conns[at as usize].listener.zone.session_durability != SessionDurability::Quorum;
         let backpressure = is_possible.then(|| self.backpressure_for_publish(ConnId(at), version, frame)).flatten();
+        let backpressure =
+            backpressure.filter(|it| *it != DropReason::BufferFull || !self.shard.holds_at_full_buffer(ConnId(at)));
         self.shard.refuse_next_publish(backpressure);
         let next = match (self.blocked.get(&at).copied(), backpressure) {
             (Some(BufferWaitState::RefusedUntil(end)), _) if now < end => return false,
@@ -58,7 +60,10 @@ impl Worker {
         let (shard, epoch) = (&self.shard, self.effects.epoch);
         let topic = shard.subscriptions().effective_topic(conn, &publish, shard.directory(), &self.effects)?;
         shard.directory().preview_publish_event(conn, &topic, &publish, epoch, |event| {
-            self.effects.observers.backpressure(event, epoch, &|buffer, key| shard.raft_log().backpressure(buffer, key))
+            self.effects
+                .observers
+                .preview(event, epoch, &|buffer, key| shard.raft_log().backpressure(buffer, key))
+                .err()
         })
     }
 
@@ -70,12 +75,9 @@ impl Worker {
             && (admission == FullQueuePolicy::New || self.shard.raft_log().is_log_short_of_space());
         let event =
             Event::Published { client: None, message, is_retained: message.retain, is_dup: false, is_lowered: false };
+        let log = self.shard.raft_log();
         may_wait
-            && self.shard.raft_log().has_backpressure()
-            && observers
-                .backpressure(&event, self.effects.epoch, &|buffer, key| {
-                    self.shard.raft_log().backpressure(buffer, key)
-                })
-                .is_some()
+            && log.has_backpressure()
+            && observers.preview(&event, self.effects.epoch, &|buffer, key| log.backpressure(buffer, key)).is_err()
     }
 }

@@ -117,6 +117,35 @@ fn a_held_publisher_of_mqtt_3_keeps_its_connection_and_receives() {
 }
 
 #[test]
+fn no_answer_overtakes_that_of_a_held_message() {
+    for (version, qos) in [(Version::V311, 1), (Version::V311, 2), (Version::V5, 1)] {
+        let nodes = limited(1, |config| {
+            config.rules = Some(denying(Operations::Publish, "secret"));
+            (config.zone.enable_acl, config.zone.acl_deny_action) = (true, config::DenyAction::Ignore);
+            config.zone.acl_nomatch = Some(Verdict::Allow);
+        });
+        away(&nodes[0], "backend", "t");
+        let (mut sensor, mut later) = (nodes[0].connect("sensor").version(version).open(), watcher(&nodes[0], "later"));
+        send(&mut sensor, "t", 1..=FULL);
+        nodes.wait(100);
+        let topics = ["t", "secret", "$delayed/1/later", "$delayed/never", "t"];
+        let topics = topics.into_iter().filter(|it| version.is_v5() || *it != "$delayed/never");
+        let ids = Vec::from_iter(topics.map(|topic| sensor.send_publish(topic, &payload(FULL + 1), qos)));
+        assert_eq!(sensor.packet_within(300), None);
+        assert_eq!(take(&mut consumer(&nodes[0], "backend"), 1..=FULL + 1), NO_GAP);
+        let answered = ids.iter().map(|_| match sensor.packet() {
+            Packet::Ack(_, id, reason) => (id, reason == Reason::NotAuthorized),
+            other => panic!("{other:?}"),
+        });
+        let expected = ids.iter().map(|id| (*id, version.is_v5() && *id == ids[1]));
+        assert_eq!(Vec::from_iter(answered), Vec::from_iter(expected));
+        assert_eq!(later.message().text, payload(FULL + 1));
+        let id = sensor.send_publish("secret", "x", 1);
+        assert!(matches!(sensor.packet_within(300), Some(Packet::Ack(_, answered, _)) if answered == id));
+    }
+}
+
+#[test]
 fn a_publisher_that_does_not_wait_for_its_answers_is_paused_and_loses_nothing() {
     let node = &limited(1, |_| {})[0];
     away(node, "backend", "t");

@@ -100,6 +100,24 @@ fn with_replicants(cores: usize, set: fn(&mut Config)) -> Cluster {
 }
 
 #[test]
+fn after_a_restart_of_all_nodes_a_replicant_that_stays_down_is_no_missing_copy_and_a_core_is_one() {
+    for set in [Config::undivided, Config::divided] {
+        let nodes = with_replicants(2, set);
+        let restart_without_the_last = || {
+            nodes.stop_together(&[0, 1, 2, 3]);
+            nodes.start_together(&[0, 1, 2]);
+            nodes.wait(10_000);
+            Vec::from_iter(nodes[..3].iter().map(|node| node.replica().group.non_voters))
+        };
+        assert_eq!(restart_without_the_last(), [2, 2, 2]);
+        nodes[3].configure(|config| config.is_replicant = false);
+        nodes[3].start();
+        nodes.wait(20_000);
+        assert_eq!(restart_without_the_last(), [1, 1, 1]);
+    }
+}
+
+#[test]
 fn replicants_wait_for_their_only_core_which_outlives_them() {
     let nodes = with_replicants(1, Config::undivided);
     assert!(nodes[0].divide().is_err(), "a division would wait for a second voter");

@@ -94,6 +94,34 @@ fn a_divided_node_with_a_small_disk_serves_its_clients_without_its_largest_repli
 }
 
 #[test]
+fn a_replica_that_was_given_up_moves_to_a_node_with_room_and_stays_there() {
+    let nodes = quorum_with(4, |config| {
+        config.divided();
+        (config.zone.mqueue_overflow, config.log_bytes) = (OverflowPolicy::Refuse, 1 << 20);
+    });
+    nodes.is_at_rest();
+    let id = id_in(main_group(), "device");
+    absent(&nodes[0], &id, "t", 1);
+    let full = nodes.voters_of(main_group())[0];
+    let other = &nodes[(full + 1) % 4];
+    nodes[full].limit_disk(20_000_000);
+    for number in 1..=110 {
+        publish_large(other, number..=number);
+        nodes.wait(20);
+    }
+    assert_eq!(given_up(&nodes[full]), 1);
+    let report = || other.participant(main_group()).group;
+    nodes.until("the group has three copies", || report().copies.len() == 3 && report().learners.is_empty());
+    for _ in 0..30 {
+        nodes.wait(1_000);
+        assert!(report().learners.is_empty() && !report().voters.contains(&nodes[full].key()), "{:?}", report());
+    }
+    nodes[full].limit_disk(1_000_000_000);
+    nodes.is_at_rest();
+    gets_large(&mut resumed(&nodes[full], &id), 1..=110);
+}
+
+#[test]
 fn disks_that_fill_at_the_same_time_cost_no_replica() {
     for count in [2, 3] {
         let nodes = with_hoarder(|_| {});
