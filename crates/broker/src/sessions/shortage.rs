@@ -51,15 +51,9 @@ impl ShardSessions {
         let candidate = |(slot, client): (u32, &Client)| {
             let (info, is_absent) = (&client.info, !client.is_connected() && client.arriving.is_none());
             let level = info.listener.gateway.is_none().then_some(info.version.level());
-            (is_absent && info.created_at == info.connected_at && is_unlimited(client.expiry, level)).then(|| {
-                Candidate::new(
-                    slot,
-                    &client.id,
-                    (client.username(), std::net::SocketAddr::from(info.peer).ip()),
-                    info.disconnected_at,
-                    bytes(client),
-                )
-            })
+            let login = (client.username(), client.identity().peer.ip());
+            (is_absent && info.created_at == info.connected_at && is_unlimited(client.expiry, level))
+                .then(|| Candidate::new(slot, &client.id, login, info.disconnected_at, bytes(client)))
         };
         cap.enforce(persistent().map(|(_, it)| bytes(it)).sum(), reserve, || {
             persistent().filter_map(candidate).collect()

@@ -1,8 +1,8 @@
 //! Acknowledges a PUBLISH: at once, or when all waits on its ticket have ended ([`crate::clients::tickets`]).
 
 use model::ConnId;
-use mqtt::Reason;
 use mqtt::session::AckTicket;
+use mqtt::{Now, Reason};
 
 use crate::clients::client::State;
 use crate::clients::tickets::DeferredAck;
@@ -55,7 +55,7 @@ impl Shard {
 
     /// Answers a PUBLISH that is dropped at its arrival, behind the earlier ones that are held.
     #[cold]
-    pub(super) fn answer_dropped(
+    pub(super) fn answer_early(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -63,7 +63,8 @@ impl Shard {
         reason: Reason,
         fx: &mut impl Effects,
     ) {
-        if !self.answer_behind_held(slot, ack, reason, fx) {
+        // An answer waits only behind a message, so the time does not matter.
+        if !self.hold_publish(slot, ack, Err(reason), Now::default(), fx) {
             self.answer_publish(slot, conn, ack, reason, None, fx);
         }
     }

@@ -119,7 +119,7 @@ impl Shard {
         };
         let reviewed = original.and_then(|it| self.apply_review_result(Some(slot), it, revision, fx).map_err(answer));
         match reviewed.as_ref().map(Message::view) {
-            Ok(message) if qos > QoS::AtMostOnce && !was_held && self.hold_publish(slot, ack, &message, now, fx) => {}
+            outcome if !was_held && self.hold_publish(slot, ack, outcome.as_ref().map_err(|it| **it), now, fx) => {}
             Ok(message) if self.settings.is_delayed(message.topic) => {
                 self.accept_delayed_publish(slot, conn, ack, &message, now, fx)
             }
@@ -127,7 +127,6 @@ impl Shard {
                 if qos == QoS::ExactlyOnce
                     && self.refuse_before_dispatch((slot, conn), ack, &message, &mut Targets::default(), fx) => {}
             Ok(message) => self.publish_reviewed_message(packet, qos, &message, now, fx),
-            Err(&reason) if !was_held && self.answer_behind_held(slot, ack, reason, fx) => {}
             Err(&reason) if reason.is_error() => self.answer_publish(slot, conn, ack, reason, None, fx),
             Err(&reason) => {
                 let mark = self.sessions.publish_mark();

@@ -85,9 +85,7 @@ impl Shard {
                 }
             }
             if self.settings.is_delayed(message.topic) {
-                if published.ticket.qos() == QoS::AtMostOnce
-                    || !self.hold_publish(slot, published.ticket, message, now, fx)
-                {
+                if !self.hold_publish(slot, published.ticket, Ok(message), now, fx) {
                     self.accept_delayed_publish(slot, conn, published.ticket, message, now, fx);
                 }
                 break 'publish;
@@ -98,12 +96,12 @@ impl Shard {
                 QoS::AtLeastOnce => {
                     self.sessions.may_postpone()
                         && (self.postpone_until_routed(slot, ack, message, targets, now, fx)
-                            || self.hold_publish(slot, ack, message, now, fx))
+                            || self.hold_publish(slot, ack, Ok(message), now, fx))
                 }
                 QoS::ExactlyOnce if !self.sessions.may_hold_qos2(slot, &self.clients) => false,
                 QoS::ExactlyOnce => {
                     self.postpone_until_routed(slot, ack, message, targets, now, fx)
-                        || self.hold_publish(slot, ack, message, now, fx)
+                        || self.hold_publish(slot, ack, Ok(message), now, fx)
                         || self.refuse_before_dispatch((slot, conn), ack, message, targets, fx)
                 }
             };
@@ -144,7 +142,7 @@ impl Shard {
             let client = Profile(&self.clients[slot]);
             fx.report_event(Event::Denied { client, operation, topic: &published.topic });
             if !self.clients.disconnect_unauthorized(slot, published.ticket, (operation, &published.topic), fx) {
-                self.answer_dropped(slot, conn, published.ticket, Reason::NotAuthorized, fx);
+                self.answer_early(slot, conn, published.ticket, Reason::NotAuthorized, fx);
             }
             return Err(DropReason::NotAuthorized);
         }
@@ -153,13 +151,13 @@ impl Shard {
         }
         if let Some(reason) = self.source.recording.refusal {
             match self.clients[slot].info.version.is_v5() {
-                true => self.answer_dropped(slot, conn, published.ticket, Reason::QuotaExceeded, fx),
+                true => self.answer_early(slot, conn, published.ticket, Reason::QuotaExceeded, fx),
                 false => self.clients.refuse_publish(slot, conn, published.ticket, fx),
             }
             return Err(reason);
         }
         if self.clients[slot].zone.has_routing_quota() && !fx.try_consume_quota(conn) {
-            self.answer_dropped(slot, conn, published.ticket, Reason::QuotaExceeded, fx);
+            self.answer_early(slot, conn, published.ticket, Reason::QuotaExceeded, fx);
             return Err(DropReason::Quota);
         }
         Ok(())
@@ -182,7 +180,7 @@ impl Shard {
         let Some(new) = self.subscriptions.rewritten_message(Some(client), message, fx).ok().filter(|_| is_valid)
         else {
             self.reporter().record_drop(Some(slot), message, DropReason::InvalidTopic, fx);
-            self.answer_dropped(slot, conn, ack, Reason::TopicNameInvalid, fx);
+            self.answer_early(slot, conn, ack, Reason::TopicNameInvalid, fx);
             return Err(InvalidRewrite);
         };
         fx.report_event(Event::Publishing { client, message: &new.as_ref().map_or(*message, Message::view) });
@@ -463,14 +461,14 @@ impl Shard {
         if published.qos == QoS::AtMostOnce {
             self.stats.overload_qos0 += 1;
             // Answer even a QoS 0 message, because a gateway may wait for the answer.
-            self.answer_dropped(slot, conn, published.ticket, Reason::QuotaExceeded, fx);
+            self.answer_early(slot, conn, published.ticket, Reason::QuotaExceeded, fx);
             return true;
         }
         // Before 5.0 a PUBLISH cannot be refused: the driver does not read from such connections.
         let is_v5 = self.clients[slot].info.version.is_v5();
         if is_v5 && pressure >= Pressure::Refuse {
             self.stats.overload_refused += 1;
-            self.answer_dropped(slot, conn, published.ticket, Reason::QuotaExceeded, fx);
+            self.answer_early(slot, conn, published.ticket, Reason::QuotaExceeded, fx);
             return true;
         }
         false

@@ -158,19 +158,6 @@ impl ShardSessions {
 }
 
 impl Shard {
-    /// See [`Shard::hold`].
-    #[inline]
-    pub(crate) fn hold_publish(
-        &mut self,
-        slot: u32,
-        ack: AckTicket,
-        message: &MessageRef<'_>,
-        now: Now,
-        fx: &mut impl Effects,
-    ) -> bool {
-        self.sessions.outbox.holds.may_hold && self.hold(slot, ack, message, now, fx)
-    }
-
     /// Refuses a QoS 2 message of a replicated session before its dispatch, if a Raft log would refuse it. Other subscribers would
     /// otherwise get it again with each attempt. Returns true if the message is refused.
     #[inline(never)]
