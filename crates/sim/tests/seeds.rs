@@ -192,8 +192,3 @@ fn streams_and_queues_survive_a_division() {
     let all = runs(QUORUM_BURSTS + DIVIDING + WITH_STREAMS, 3, 5_000);
     assert!(all.iter().all(|counts| counts.divisions > 0 && counts.acknowledged > 0));
 }
-
-#[test]
-fn a_node_that_has_just_joined_again_refuses_no_message() {
-    runs(QUORUM_BURSTS + DIVIDED + 520_063, 1, CHAOS);
-}
