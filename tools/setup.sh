@@ -96,6 +96,8 @@ clients() {
 	apt python3-stomp python3-paho-mqtt
 	coap_clients
 	npm_clients js mqtt
+	npm_clients node-red node-red@5
+	python_package clients/aiomqtt aiomqtt 'aiomqtt==2.*'
 	npm_clients oidc oidc-provider@9
 	npm_clients stompjs @stomp/stompjs@7 @stomp/tcp-wrapper@1
 	npm_clients coap-node smartobject@1 coap-node@0.2.5

@@ -16,6 +16,7 @@ mod majority;
 mod members;
 mod merging;
 mod queue_view;
+mod readers;
 mod republish;
 mod restarts;
 mod restoring;

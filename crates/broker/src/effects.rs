@@ -158,6 +158,9 @@ pub trait NodeEffects {
     /// Tells the operator what a resume has done to a session, or to its subscription with this filter.
     fn log_resume(&mut self, client: &str, filter: Option<&str>, outcome: &'static str);
 
+    /// Tells the operator why a subscription gets nothing from the stream or queue that it seems to mean.
+    fn log_idle_subscription(&mut self, client: &str, filter: &str, cause: &str);
+
     /// Tells the operator that a client has lost its connection by a denial, which it will meet again when it reconnects.
     fn report_cut_off(&mut self, client: &str, operation: model::access::Operation, topic: &str);
 

@@ -31,6 +31,7 @@ macro_rules! stubs {
         fn admit_subscription(&mut self, _: &str, _: impl FnOnce() -> bool) -> bool { true }
     };
     (log_resume) => {
+        fn log_idle_subscription(&mut self, _: &str, _: &str, _: &str) {}
         fn log_resume(&mut self, _: &str, _: Option<&str>, _: &'static str) {}
     };
     (report_cut_off) => {

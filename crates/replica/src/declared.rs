@@ -126,6 +126,16 @@ impl QueueItem {
         }
     }
 
+    /// The milliseconds since 1970 at which a stream has stored this item, if the clocks of the log and of the wall show these times.
+    /// A position in the future is no time: see [`streams::clock`].
+    pub(crate) fn stored_at(&self, (time, unix): (u64, u64)) -> u64 {
+        match self.form() {
+            _ if self.position / 1_000 <= unix => self.position / 1_000,
+            Form::Block(_) | Form::Index => unix.saturating_sub(time.saturating_sub(u64::from(self.affinity) * 1_000)),
+            Form::Message | Form::DeadLetter(..) => self.stored.map_or(unix, |it| it.created),
+        }
+    }
+
     pub(crate) fn item_id(&self) -> ItemId {
         ItemId { position: self.position, sum: self.stored.map_or(0, |stored| stored.blob.sum) }
     }

@@ -18,6 +18,7 @@ use model::will_time::ConnectionEnd;
 use mqtt::MessageRef;
 use streams::block::{BLOCK_BYTES, Block};
 use streams::log::{Change, Form};
+use streams::page::gap_mark;
 
 use crate::declared::Declared;
 use crate::kind::Kind;
@@ -377,17 +378,17 @@ impl ItemWithRecipient {
     fn encode_block(&self, block: &[u8], out: &mut Vec<u8>) {
         let (mut bytes, mut follows_gap) = (Vec::new(), self.follows_gap);
         let encode = |_, message: MessageRef<'_>| {
-            self.encode_for_stream(&message, std::mem::take(&mut follows_gap), &mut bytes, out);
+            if std::mem::take(&mut follows_gap) {
+                self.encode_for_stream(&gap_mark(&message), &mut bytes, out);
+            }
+            self.encode_for_stream(&message, &mut bytes, out);
         };
         Block::open(block).and_then(|block| block.read(|_| true, encode));
     }
 
-    fn encode_for_stream(&self, message: &MessageRef<'_>, follows_gap: bool, bytes: &mut Vec<u8>, out: &mut Vec<u8>) {
+    fn encode_for_stream(&self, message: &MessageRef<'_>, bytes: &mut Vec<u8>, out: &mut Vec<u8>) {
         bytes.clear();
-        match follows_gap {
-            true => bytes.extend_from_slice(streams::page::after_gap(message).as_bytes()),
-            false => message.encode(bytes),
-        }
+        message.encode(bytes);
         let options = self.item.with_form(Form::Message).options;
         let recipients = vec![(self.subgroup, Recipient::Session { id: &self.name, options, group: 0 })];
         codec::put(out, &ImportRecord::Message { bytes: Raw(&bytes[..]), recipients, is_will: false });
@@ -397,18 +398,17 @@ impl ItemWithRecipient {
 fn encode_imported_messages(messages: &BlobContents, queues: &[Vec<ItemWithRecipient>]) -> Vec<u8> {
     let mut out = Vec::new();
     for (bytes, queues) in messages.iter().zip(queues) {
-        let recipients = queues.iter().filter(|it| !it.follows_gap).map(
-            |ItemWithRecipient { item, subgroup, name, is_for_group, .. }| match is_for_group {
+        let recipients =
+            queues.iter().map(|ItemWithRecipient { item, subgroup, name, is_for_group, .. }| match is_for_group {
                 true => (*subgroup, Recipient::Group { key: name, affinity: item.affinity }),
                 false => (*subgroup, Recipient::Session { id: name, options: item.options, group: item.group }),
-            },
-        );
+            });
         if let Some(sealed) = queues.first().filter(|it| it.is_sealed()) {
             bytes.iter().filter(|_| sealed.item.form() != Form::Index).for_each(|it| sealed.encode_block(it, &mut out));
         } else if let Some(bytes) = bytes {
             for stream in queues.iter().filter(|it| it.follows_gap) {
                 if let Ok(message) = mqtt::message::decode(bytes) {
-                    stream.encode_for_stream(&message, true, &mut Vec::new(), &mut out);
+                    stream.encode_for_stream(&gap_mark(&message), &mut Vec::new(), &mut out);
                 }
             }
             let is_will = queues.iter().any(|ItemWithRecipient { item, .. }| (item.group, item.affinity) == (0, WILL));

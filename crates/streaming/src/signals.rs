@@ -107,7 +107,10 @@ impl Signals {
             self.ends.entry(alarm.clone()).and_modify(|at| *at = Instant::now());
         }
         let Some(Status { declaration, extent, .. }) = new else { return };
-        let kept_secs = Clock::epoch().0.saturating_sub(extent.trimmed_until / 1_000) / 1_000;
+        // A position in the future is no time.
+        let (now, dropped_until) = (Clock::epoch().0 * 1_000, Some(extent.trimmed_until));
+        let kept_secs =
+            now.saturating_sub(dropped_until.filter(|at| *at <= now).or(old.first_block).unwrap_or(0)) / 1_000_000;
         // The leader's clock has dated the trimming too. A second covers the rounding.
         if let Terms::Stream(terms) = declaration.terms
             && declaration.created_at == old.declaration.created_at

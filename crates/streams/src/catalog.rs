@@ -4,15 +4,21 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use config::human;
-use mqtt::tenant;
+use model::routing::groups::shared_key;
+use mqtt::topic::ParsedFilter;
+use mqtt::{Epoch, Properties, Property, Reason, tenant};
 
 use crate::cursor::{Cursor, Start};
-use crate::declaration::{Declaration, Terms};
+use crate::declaration::{Declaration, Kind, Terms};
 
 pub const PREFIX: &str = "$stream/";
+/// The other spelling. Clients that match each message against their filters remove `$share/GROUP/` from those.
+pub const ROUTED_PREFIX: &str = "$share/$stream:";
 /// The user property of a SUBSCRIBE that may give START.
-pub const START_PROPERTY: &str = "stream-offset";
+const START_PROPERTY: &str = "stream-offset";
 const SUBSCRIPTION_BYTES_MAX: usize = 4_096;
+const UNFIT_WORKER: &str = "a worker needs QoS 1 or 2 and a persistent session: switch clean session off, and with MQTT 5.0 give a \
+    session expiry. Or update the queue with --allow-clean";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
@@ -21,6 +27,8 @@ pub struct Catalog {
     has_platform_streams: bool,
     /// [`crate::declaration::QueueTerms::allows_clean`] by the key of the shared group.
     queues: BTreeMap<String, bool>,
+    /// All streams and queues, by their qualified names in lower case. A queue hides a stream of its name.
+    by_name: BTreeMap<String, Declaration>,
 }
 
 /// The meaning of a subscription to a stream.
@@ -36,6 +44,23 @@ pub struct Address<'a> {
     pub rights: [String; 2],
 }
 
+#[derive(Clone, Copy)]
+pub struct Subscriber<'a> {
+    pub mount: &'a str,
+    pub is_persistent: bool,
+    /// True for a persistent session in the Raft log.
+    pub outlives_node: bool,
+}
+
+/// Each text is for the operator.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// No reader. The text has the right form if it nearly names a stream or queue.
+    Ordinary(Option<String>),
+    Reader(Cursor),
+    Refused(Reason, String),
+}
+
 impl Catalog {
     pub fn new<'a>(declarations: impl Iterator<Item = &'a Declaration>) -> Catalog {
         let mut catalog = Catalog::default();
@@ -44,9 +69,18 @@ impl Catalog {
                 Terms::Queue(terms) => _ = catalog.queues.insert(it.subscription(), terms.allows_clean),
                 Terms::Stream(_) => _ = catalog.streams.insert(it.name.clone(), it.filter.clone()),
             }
+            let named = catalog.by_name.entry(it.name.to_ascii_lowercase()).or_insert_with(|| it.clone());
+            if it.kind() == Kind::Queue {
+                named.clone_from(it);
+            }
         }
         catalog.has_platform_streams = catalog.streams.keys().any(|name| !tenant::is_reserved(name));
         catalog
+    }
+
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.by_name.is_empty()
     }
 
     #[inline]
@@ -80,23 +114,115 @@ impl Catalog {
         std::iter::once(first).chain(second)
     }
 
+    /// True if a message with this topic would match the subscription of a reader. Such a message goes to nobody.
+    #[inline]
+    pub fn is_replay_topic(&self, topic: &str) -> bool {
+        !self.streams.is_empty() && self.names_stream(topic)
+    }
+
+    /// The prefix may follow any mountpoint.
+    fn names_stream(&self, topic: &str) -> bool {
+        let is_stream = |rest: &str| {
+            let name = rest.split(['@', '/']).next().unwrap_or_default();
+            self.streams.contains_key(&[owner_of(topic), name].concat())
+        };
+        topic.contains('$') && topic.split(PREFIX).skip(1).any(is_stream)
+    }
+
+    /// Decides what a subscription with this QoS and the properties of its SUBSCRIBE is.
+    pub fn admit(
+        &self,
+        who: Subscriber<'_>,
+        (subscribed, qos): (ParsedFilter<'_>, u8),
+        properties: Properties<'_>,
+        now: Epoch,
+    ) -> Admission {
+        let mounted = [who.mount, subscribed.filter()].concat();
+        let unfit = |cause: &str| Admission::Refused(Reason::ImplementationSpecific, cause.into());
+        if let ParsedFilter::Shared { group, .. } = subscribed
+            && self.needs_persistent_workers(&shared_key(group, &mounted))
+            && (qos == 0 || !who.outlives_node)
+        {
+            return unfit(UNFIT_WORKER);
+        }
+        let Some(address) = self.address(who.mount, subscribed.filter()) else {
+            return Admission::Ordinary(self.advice(who.mount, subscribed));
+        };
+        let offset =
+            properties.find(|it| if let Property::User((START_PROPERTY, text)) = it { Some(text) } else { None });
+        let (name, offset) = (tenant::device_name(&address.stream), offset.filter(|_| address.start.is_none()));
+        // The time zone of a client is unknown.
+        let start =
+            parse_start(address.start.or(offset).unwrap_or("latest"), human::Now { unix_ms: now.0, utc_offset: None });
+        let cause = match start {
+            _ if !address.exists => match self.advice(who.mount, subscribed) {
+                Some(advice) => format!("there is no stream {name}; {advice}"),
+                None => format!("there is no stream {name}"),
+            },
+            _ if subscribed.filter().len() > SUBSCRIPTION_BYTES_MAX => {
+                format!("the filter of a reader may have {SUBSCRIPTION_BYTES_MAX} bytes")
+            }
+            _ if !matches!(subscribed, ParsedFilter::Plain(_)) => {
+                format!("readers cannot share a position; subscribe to {ROUTED_PREFIX}{name}@START/FILTER")
+            }
+            Err(cause) => format!("START is latest, earliest or a time: {cause}"),
+            Ok(_) if who.is_persistent && !who.outlives_node => {
+                return unfit("a persistent reader needs a replicated session");
+            }
+            Ok(start) => {
+                let cursor = Cursor::new(mounted, address.stream, address.filter, start, offset);
+                return Admission::Reader(if who.is_persistent { cursor.subscribed_at(now) } else { cursor });
+            }
+        };
+        Admission::Refused(Reason::TopicFilterInvalid, cause)
+    }
+
+    /// Tells the right form of a subscription that has the name of a stream or queue, but is no reader or worker of it.
+    fn advice(&self, mount: &str, subscribed: ParsedFilter<'_>) -> Option<String> {
+        let (mounted, own) = ([mount, subscribed.filter()].concat(), tenant::device_name(subscribed.filter()));
+        let (group, levels) = match subscribed {
+            ParsedFilter::Shared { group, .. } if self.queues.contains_key(&shared_key(group, &mounted)) => {
+                return None;
+            }
+            ParsedFilter::Shared { group: "$queue", .. } => ("", own),
+            ParsedFilter::Shared { group, .. } => (group, ""),
+            // Such as `$streams/NAME`, `$stream:NAME`, `$q/NAME` and `stream/NAME@START`.
+            _ if own.starts_with('$') && !own.starts_with("$SYS/") && !own.starts_with("$events/") => ("", own),
+            _ => ("", own.strip_prefix("stream/").filter(|rest| rest.contains('@'))?),
+        };
+        let count = if levels.starts_with('$') { 2 } else { 1 };
+        let mut words = levels.split('/').take(count).chain([group]).flat_map(|level| level.split([':', '@']));
+        let named = words.find_map(|word| {
+            self.by_name.get(&[owner_of(&mounted), word.trim_start_matches("$stream.")].concat().to_ascii_lowercase())
+        })?;
+        let (name, filter) = (tenant::device_name(&named.name), named.filter.strip_prefix(mount).unwrap_or("#"));
+        Some(match named.kind() {
+            Kind::Queue => format!("workers of the queue {name} subscribe to {}", shared_key(name, filter)),
+            Kind::Stream => {
+                format!("readers of the stream {name} subscribe to {ROUTED_PREFIX}{name}@earliest/{filter}")
+            }
+        })
+    }
+
     fn parse<'a>(&self, mount: &str, text: &'a str) -> Option<Address<'a>> {
         // A client of the platform names the tenant itself.
         let own = if mount.is_empty() { tenant::device_name(text) } else { text };
         let (named, rest) = (&text[..text.len() - own.len()], own.strip_prefix(PREFIX)?);
         let mount = [mount, named].concat();
-        let owner = &mount[..mount.len() - tenant::device_name(&mount).len()];
-        let first = self.streams.range(owner.to_owned()..).next();
-        let has_streams = first.is_some_and(|(name, _)| name.starts_with(owner));
-        (if owner.is_empty() { self.has_platform_streams } else { has_streams }).then_some(())?;
-
         let (head, filter) = rest.split_once('/').map_or((rest, None), |(head, filter)| (head, Some(filter)));
         let (name, start) = head.split_once('@').map_or((head, None), |(name, start)| (name, Some(start)));
+
+        let owner = owner_of(&mount);
+        let first = self.streams.range(owner.to_owned()..).next();
+        // A tenant that asks for a stream of the platform is refused, and does not wait in vain.
+        let has_streams = first.is_some_and(|(name, _)| name.starts_with(owner)) || self.streams.contains_key(name);
+        (if owner.is_empty() { self.has_platform_streams } else { has_streams }).then_some(())?;
+
         let stream = [owner, name].concat();
         let stored = self.streams.get(&stream);
         let filter = filter.or_else(|| stored?.strip_prefix(&mount)).unwrap_or("#");
         Some(Address {
-            exists: stored.is_some() && text.len() <= SUBSCRIPTION_BYTES_MAX,
+            exists: stored.is_some(),
             stream,
             start,
             rights: [format!("{named}{PREFIX}{name}/{filter}"), [named, filter].concat()],
@@ -105,19 +231,38 @@ impl Catalog {
     }
 }
 
+/// The prefix of the tenant that a stored name belongs to; empty for the platform.
+fn owner_of(stored: &str) -> &str {
+    &stored[..stored.len() - tenant::device_name(stored).len()]
+}
+
+/// Both spellings of a reader's filter are the same subscription, which is stored and checked with [`PREFIX`].
+#[inline]
+pub fn plain_spelling(text: &str) -> Cow<'_, str> {
+    text.strip_prefix(ROUTED_PREFIX).map_or(text.into(), |rest| [PREFIX, rest].concat().into())
+}
+
+/// True if a filter, without its mountpoint, is that of a reader once its stream exists.
+#[inline]
+pub fn has_prefix(text: &str) -> bool {
+    text.starts_with('$') && tenant::device_name(text).starts_with(PREFIX)
+}
+
 /// Reads START: `latest`, `earliest`, or a [time](human::time).
 pub fn parse_start(text: &str, now: human::Now) -> Result<Start, String> {
+    let time = |unix_ms| human::time(text, human::Now { unix_ms, ..now });
     match text {
-        "latest" => Ok(Start::Latest(now.unix_ms.saturating_mul(1_000))),
+        "latest" | "now" => Ok(Start::Latest(now.unix_ms.saturating_mul(1_000))),
         "earliest" => Ok(Start::At(0)),
-        _ => human::time(text, now).map(Start::At),
+        _ if time(now.unix_ms) == time(now.unix_ms + 1) => time(now.unix_ms).map(Start::At),
+        _ => time(now.unix_ms).map(Start::Ago),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::declaration::StreamTerms;
+    use crate::declaration::{QueueTerms, StreamTerms};
 
     fn catalog(streams: &[(&str, &str)]) -> Catalog {
         let terms = Terms::Stream(StreamTerms { max_age_secs: 0, max_bytes: 1, refuses: false });
@@ -157,10 +302,59 @@ mod tests {
     }
 
     #[test]
+    fn a_tenant_is_refused_a_stream_of_the_platform() {
+        let who = Subscriber { mount: "$tenants/a/", is_persistent: false, outlives_node: false };
+        let admit =
+            |text| catalog(&[("m", "#")]).admit(who, (ParsedFilter::Plain(text), 1), Properties::NONE, Epoch(1));
+        assert_eq!(admit("$stream/m"), Admission::Refused(Reason::TopicFilterInvalid, "there is no stream m".into()));
+        assert_eq!(admit("$stream/own"), Admission::Ordinary(None));
+    }
+
+    #[test]
+    fn only_the_topics_that_match_a_reader_are_closed() {
+        let all = catalog(&[("m", "dev/#"), ("$tenants/a/own", "$tenants/a/#")]);
+        for topic in ["$stream/m", "$stream/m@-2h/dev/1", "plant/$stream/m/x", "$tenants/a/$stream/own/x"] {
+            assert!(all.is_replay_topic(topic) && !Catalog::default().is_replay_topic(topic), "{topic}");
+        }
+        for topic in ["dev/1", "stream/m", "$stream/mm", "$stream/own", "$tenants/b/$stream/m", "$SYS/m"] {
+            assert!(!all.is_replay_topic(topic), "{topic}");
+        }
+    }
+
+    #[test]
+    fn a_near_miss_gets_the_right_form() {
+        let terms = Terms::Queue(QueueTerms {
+            ack_timeout_secs: 0,
+            max_deliveries: 1,
+            max_jobs: 0,
+            max_bytes: 1,
+            allows_clean: false,
+        });
+        let queue = Declaration { name: "print".into(), filter: "jobs/#".into(), terms, created_at: 0, changed_at: 0 };
+        let all = Catalog::new(catalog(&[("meters", "dev/#")]).by_name.values().chain([&queue]));
+        let advice = |mount, text| all.advice(mount, ParsedFilter::parse(text, None).unwrap());
+        for text in ["$queue/print/jobs/#", "$queue/print", "$share/print/jobs/+", "$share/Print/jobs/#", "$q/print"] {
+            assert!(advice("", text).unwrap().ends_with(" $share/print/jobs/#"), "{text}");
+        }
+        for text in
+            ["$streams/meters", "$stream:meters@-2h", "$share/$stream.meters/#", "stream/meters@-2h", "$stream/Meters"]
+        {
+            assert!(advice("", text).unwrap().ends_with(" $share/$stream:meters@earliest/dev/#"), "{text}");
+        }
+        for text in
+            ["$share/print/jobs/#", "$share/audit/jobs/#", "$queue/jobs/print", "jobs/#", "meters", "$SYS/print"]
+        {
+            assert_eq!(advice("", text), None, "{text}");
+        }
+        assert_eq!(advice("$tenants/a/", "$share/print/jobs/+"), None, "a tenant learns nothing of the platform");
+    }
+
+    #[test]
     fn a_start_is_a_word_a_time_or_an_age() {
         let start = |text| parse_start(text, human::Now { unix_ms: 10_000_000, utc_offset: None }).ok();
         assert_eq!(["earliest", "1970-01-01T00:00:17Z", "-2h", "-5ms", "-9999d", "1799409600"].map(start), {
-            [0, 17_000_000, 2_800_000_000, 9_999_995_000, 0, 1_799_409_600_000_000].map(|at| Some(Start::At(at)))
+            let (at, ago) = (Start::At, Start::Ago);
+            [at(0), at(17_000_000), ago(2_800_000_000), ago(9_999_995_000), at(0), at(1_799_409_600_000_000)].map(Some)
         });
         assert_eq!(start("latest"), Some(Start::Latest(10_000_000_000)));
         assert_eq!(["", "-2", "-h", "2h", "+7", "17", "-6M"].map(start), [None; 7]);

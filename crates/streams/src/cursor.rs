@@ -3,6 +3,7 @@
 use std::fmt;
 
 use model::assignment::CURSOR_PREFIX;
+use model::routing::groups::stable_hash;
 use mqtt::Epoch;
 
 use crate::log::Horizon;
@@ -11,6 +12,8 @@ use crate::log::Horizon;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
     At(u64),
+    /// An age, which the clock of the reader's node has turned into a time.
+    Ago(u64),
     /// The end of the stream. The time of the SUBSCRIBE counts if the first read comes late.
     Latest(u64),
 }
@@ -39,24 +42,60 @@ pub struct Cursor {
     /// reader, that is the time of its SUBSCRIBE.
     history: u32,
     common: u64,
+    /// A hash of the START that a user property has given, or 0. Release 0.6 ignores this field and the next.
+    offset: u32,
+    /// True while the position is a [`Start::Ago`].
+    is_age: bool,
 }
 
 impl Cursor {
-    /// `now` is given if the first read may come much later.
-    pub fn new(subscription: String, stream: String, filter: String, start: Start, now: Option<Epoch>) -> Cursor {
+    /// `offset` is the text of `start`, if the subscription does not have that.
+    pub fn new(subscription: String, stream: String, filter: String, start: Start, offset: Option<&str>) -> Cursor {
         let (position, stage) = match start {
-            Start::At(position) => (position, Stage::New),
+            Start::At(position) | Start::Ago(position) => (position, Stage::New),
             Start::Latest(position) => (position, Stage::NewAtEnd),
         };
-        Cursor {
-            subscription,
-            stream,
-            filter,
-            position,
-            stage,
-            history: 0,
-            common: now.map_or(u64::MAX, |now| now.0.saturating_mul(1_000)),
+        let offset = offset.map_or(0, |text| stable_hash(text.as_bytes()) as u32 | 1);
+        let is_age = matches!(start, Start::Ago(_));
+        Cursor { subscription, stream, filter, position, stage, history: 0, common: u64::MAX, offset, is_age }
+    }
+
+    /// Notes the time of the SUBSCRIBE, for a new reader whose first read may come much later.
+    pub fn subscribed_at(self, now: Epoch) -> Cursor {
+        Cursor { common: now.0.saturating_mul(1_000), ..self }
+    }
+
+    /// For a new reader that has subscribed before its stream existed: all messages are later than that.
+    pub fn before_stream(self) -> Cursor {
+        let position = if let Some(Start::At(position)) = self.start() { position } else { 0 };
+        Cursor { position, stage: Stage::New, common: u64::MAX, is_age: false, ..self }
+    }
+
+    /// True if a session can have only one of two readers.
+    pub fn reads_same(&self, other: &Cursor) -> bool {
+        self.stream == other.stream && self.filter == other.filter
+    }
+
+    /// Returns the reader after a SUBSCRIBE that would make the `new` one, unless that has another START.
+    pub fn repeated_by(&self, new: &Cursor) -> Option<Cursor> {
+        let is_same_offset = self.offset == new.offset || self.offset == 0 || new.offset == 0;
+        let offset = if new.offset == 0 { self.offset } else { new.offset };
+        (self.subscription == new.subscription && is_same_offset).then(|| Cursor { offset, ..self.clone() })
+    }
+
+    /// The start of a reader that has not read yet.
+    pub fn start(&self) -> Option<Start> {
+        match self.stage {
+            Stage::NewAtEnd => Some(Start::Latest(self.position)),
+            Stage::New if self.is_age => Some(Start::Ago(self.position)),
+            Stage::New => Some(Start::At(self.position)),
+            Stage::Reading | Stage::AfterGap => None,
         }
+    }
+
+    /// Puts a new reader at the position that its start has been [located](crate::clock::locate) at.
+    pub fn place(&mut self, position: u64) {
+        (self.position, self.is_age) = (position, false);
     }
 
     pub fn is_new(&self) -> bool {
@@ -115,17 +154,22 @@ impl Cursor {
         let stage = *[Stage::NewAtEnd, Stage::New, Stage::Reading, Stage::AfterGap].get(next()? as usize)?;
         let (stream, texts) = texts.split_at_checked(next()? as usize)?;
         let (filter, subscription) = texts.split_at_checked(next()? as usize)?;
+        let (offset, is_age) = (next().unwrap_or(0).try_into().ok()?, next() == Some(1));
         let [subscription, stream, filter] = [subscription, stream, filter].map(str::to_owned);
-        Some(Cursor { subscription, stream, filter, position, stage, history, common })
+        Some(Cursor { subscription, stream, filter, position, stage, history, common, offset, is_age })
     }
 }
 
 /// Writes the marker.
 impl fmt::Display for Cursor {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Cursor { subscription, stream, filter, position, stage, history, common } = self;
+        let Cursor { subscription, stream, filter, position, stage, history, common, offset, is_age } = self;
         write!(out, "{CURSOR_PREFIX}{position:x}.{common:x}.{history:x}.{:x}", *stage as u8)?;
-        write!(out, ".{:x}.{:x}/{stream}{filter}{subscription}", stream.len(), filter.len())
+        write!(out, ".{:x}.{:x}", stream.len(), filter.len())?;
+        if *offset != 0 || *is_age {
+            write!(out, ".{offset:x}.{}", u8::from(*is_age))?;
+        }
+        write!(out, "/{stream}{filter}{subscription}")
     }
 }
 
@@ -135,7 +179,7 @@ mod tests {
     use crate::log::History;
 
     fn cursor(start: Start) -> Cursor {
-        Cursor::new("$stream/m".into(), "m".into(), "é/#".into(), start, Some(Epoch(1)))
+        Cursor::new("$stream/m".into(), "m".into(), "é/#".into(), start, None).subscribed_at(Epoch(1))
     }
 
     #[test]
@@ -145,6 +189,18 @@ mod tests {
         assert_eq!(Cursor::from_marker(stored), Some(cursor(Start::At(255))));
         assert!(model::assignment::is_marker(stored) && model::assignment::parse_marker(stored).is_none());
         assert_eq!(Cursor::from_marker(&stored.replace(".4/", ".1/")), None);
+    }
+
+    #[test]
+    fn only_another_start_moves_a_reader() {
+        let with = |text: &str, offset| Cursor::new(text.into(), "m".into(), "#".into(), Start::Ago(7), offset);
+        let stored = |it: Cursor| Cursor::from_marker(&it.to_string()).unwrap();
+        let (plain, first) = (with("$stream/m", None), stored(with("$stream/m", Some("-1h"))));
+        assert_eq!(first.start(), Some(Start::Ago(7)));
+        assert_eq!([first.repeated_by(&first), first.repeated_by(&plain)], [Some(first.clone()), Some(first.clone())]);
+        assert_eq!(plain.repeated_by(&first), Some(first.clone()), "release 0.6 has not stored the property");
+        assert_eq!(first.repeated_by(&with("$stream/m", Some("-2h"))), None);
+        assert_eq!(plain.repeated_by(&with("$stream/m@-2h", None)), None);
     }
 
     #[test]

@@ -9,9 +9,11 @@ use futures_util::future::join_all;
 use model::{SessionGroup, SessionGroups};
 
 use crate::block::{BLOCK_BYTES, BLOCK_MESSAGES, Block, BlockWriter};
+use crate::clock::TOLERANCE;
 use crate::declaration::{Declaration, Record, StreamTerms, Terms};
 use crate::index::{INDEX_BLOCKS, IndexWriter};
 use crate::log::{Audience, Change, Condition, Form, Item, ItemId, Log, Status, Wanted};
+use crate::page::decode;
 
 const PAUSE_MS: u64 = 1_000;
 /// The pause after a round that has sealed or changed something.
@@ -111,7 +113,9 @@ async fn maintain(log: &impl Log, group: SessionGroup, status: &Status, terms: S
         build_index(log, group, &id, status.extent.indexed_until).await?;
     }
     let head_age_max = if age_max == 0 { HEAD_AGE_MS_MAX } else { HEAD_AGE_MS_MAX.min(age_max / AGE_SHARE) };
-    let takes_rest = is_older(status.first_in_head, head_age_max);
+    // A message that a wrong clock has dated would never be old enough.
+    let takes_rest =
+        is_older(status.first_in_head, head_age_max) || status.first_in_head > Some(now * 1_000 + TOLERANCE);
     let has_block = status.head.count >= BLOCK_MESSAGES as u64 || status.head.bytes >= BLOCK_BYTES as u64;
     let (mut from, mut has_sealed) = (status.extent.sealed_until, false);
     // Each stream gets its turn, however fast another one grows.
@@ -131,9 +135,9 @@ async fn seal(log: &impl Log, group: SessionGroup, id: &str, from: u64, takes_re
     let items = Some(&excerpt.items).filter(|all| all.iter().all(|item| item.form == Form::Message))?;
     let (mut writer, mut blocks, mut items) = (BlockWriter::default(), Vec::new(), items.iter().peekable());
     while let Some(Item { id, bytes, .. }) = items.next() {
-        let message = bytes.as_ref().and_then(|bytes| mqtt::message::decode(&bytes.0).ok());
+        let message = bytes.as_ref().and_then(|bytes| decode(&bytes.0));
         message.inspect(|message| writer.push(id.position, message));
-        let is_lost = |item: &&Item| item.bytes.is_none();
+        let is_lost = |item: &&Item| item.bytes.as_ref().is_none_or(|bytes| decode(&bytes.0).is_none());
         if message.is_none() {
             // A block that cannot be opened tells its readers of the gap.
             blocks.extend((!items.peek().is_some_and(is_lost)).then(|| (*id, 0, vec![0])));

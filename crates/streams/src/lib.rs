@@ -8,12 +8,14 @@
 //! | [`log`] | the queries to a replica, and the driver that asks them |
 //! | [`keeper`] | makes the Raft log match the declarations, and seals, indexes and trims streams |
 //! | [`page`], [`cursor`], [`readers`] | one read; the position of a subscription; the service that feeds all subscriptions of a node |
+//! | [`clock`], [`resumptions`] | the position of a time; a new START after a resume |
 //!
 //! The crate is pure: it has no clock, sockets, threads or randomness of its own.
 #![forbid(unsafe_code)]
 
 pub mod block;
 pub mod catalog;
+pub mod clock;
 mod compression;
 pub mod cursor;
 pub mod declaration;
@@ -22,3 +24,4 @@ pub mod keeper;
 pub mod log;
 pub mod page;
 pub mod readers;
+pub mod resumptions;

@@ -108,7 +108,7 @@ pub struct Status {
     pub extent: Extent,
     /// The items that are not sealed: the head of a stream, or the dead letters of a queue.
     pub head: Amount,
-    /// The positions of the first of those, and of the first block.
+    /// The times of the first of those, and of the first block, in microseconds since 1970.
     pub first_in_head: Option<u64>,
     pub first_block: Option<u64>,
     pub is_full: bool,
@@ -152,6 +152,9 @@ pub struct Excerpt {
     pub items: Vec<Item>,
     /// True if further items are wanted than these.
     pub has_more: bool,
+    /// Milliseconds since 1970 by the clock of the leader, which dates the messages. Release 0.6 does not tell it.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub now: Option<u64>,
 }
 
 /// The range of the positions of a stream, and the history in which they count.

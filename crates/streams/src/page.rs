@@ -10,6 +10,8 @@ use crate::log::{Excerpt, Form, Horizon, Item, Log, Wanted};
 /// The user properties with the position of a message, and for the first message after lost ones.
 pub const POSITION_PROPERTY: &str = "ts";
 pub const GAP_PROPERTY: &str = "stream-gap";
+/// The publisher of a [`gap_mark`]. No client id has U+0000.
+const GAP_PUBLISHER: &[u8] = b"\0gap";
 /// A page ends with the message that brings it to this size.
 pub const PAGE_BYTES: usize = 256 << 10;
 /// A search reads this many blocks at a time.
@@ -38,11 +40,13 @@ pub enum Method {
 
 pub struct Page {
     pub horizon: Horizon,
+    /// See [`Excerpt::now`].
+    pub now: Option<u64>,
     /// Each with its position, which it also has as a property.
     pub messages: Vec<(u64, Message)>,
     /// The filter has no other messages before this position. The page may have none, although the stream has more.
     pub next: u64,
-    /// True if no disk has some messages before the first one of this page, or before `next`.
+    /// True if some messages are lost before the first one of this page, or before `next`.
     pub has_gap: bool,
     /// The number of all messages in the items that were read.
     pub scanned: usize,
@@ -95,7 +99,7 @@ impl Page {
     /// `end` is the position up to which the excerpt has all wanted items, unless it has more.
     fn from_excerpt(excerpt: &Excerpt, end: u64, Request { filter, from, limit, .. }: Request<'_>) -> Page {
         let (horizon, messages) = (excerpt.horizon, Vec::new());
-        let mut page = Page { horizon, messages, next: from, has_gap: false, scanned: 0, bytes: 0 };
+        let mut page = Page { horizon, now: excerpt.now, messages, next: from, has_gap: false, scanned: 0, bytes: 0 };
         let is_wanted = |topic: &str| filter.is_none_or(|filter| mqtt::topic::matches(filter, topic));
         let mut properties = Vec::new();
         for Item { id, form, bytes } in &excerpt.items {
@@ -103,17 +107,14 @@ impl Page {
             let mut take = |position: u64, message: MessageRef<'_>| {
                 is_cut |= position >= from && (page.messages.len() >= limit || page.bytes >= PAGE_BYTES);
                 if position >= from && !is_cut {
-                    let message = with_property(&message, POSITION_PROPERTY, &position.to_string(), &mut properties);
+                    let message = with_position(&message, position, &mut properties);
                     (page.bytes, page.next) = (page.bytes + message.as_bytes().len(), position + 1);
                     page.messages.push((position, message));
                 }
             };
             let is_intact = bytes.as_ref().and_then(|bytes| match form {
                 Form::Block(_) => Block::open(&bytes.0)?.read(is_wanted, take),
-                _ => mqtt::message::decode(&bytes.0)
-                    .ok()
-                    .map(|it| is_wanted(it.topic).then(|| take(id.position, it)))
-                    .map(drop),
+                _ => decode(&bytes.0).map(|it| is_wanted(it.topic).then(|| take(id.position, it))).map(drop),
             });
             page.scanned += if let Form::Block(count) = form { usize::from(*count) } else { 1 };
             // The gap has to come before the first message of a page.
@@ -127,16 +128,29 @@ impl Page {
     }
 }
 
-/// Returns a message without an expiry, and with a user property in place of those that its publisher has given that name.
-pub(crate) fn with_property(message: &MessageRef<'_>, name: &str, value: &str, buffer: &mut Vec<u8>) -> Message {
+/// Returns a message as readers get it: without an expiry, with its position, and without a publisher's values for the two properties.
+fn with_position(message: &MessageRef<'_>, position: u64, buffer: &mut Vec<u8>) -> Message {
     buffer.clear();
-    let is_replaced = |it: &Property<'_>| matches!(it, Property::User((own, _)) if *own == name);
-    message.properties.iter().filter(|it| !is_replaced(it)).for_each(|it| it.write(buffer));
-    Property::User((name, value)).write(buffer);
+    let is_reserved = |it: &Property<'_>| matches!(it, Property::User((POSITION_PROPERTY | GAP_PROPERTY, _)));
+    message.properties.iter().filter(|it| !is_reserved(it)).for_each(|it| it.write(buffer));
+    Property::User((POSITION_PROPERTY, &position.to_string())).write(buffer);
     MessageRef { properties: Properties::from_trusted_bytes(buffer), expiry: None, ..*message }.to_message()
 }
 
-/// Returns the message with the mark that tells a reader of missing messages before it.
-pub fn after_gap(message: &MessageRef<'_>) -> Message {
-    with_property(message, GAP_PROPERTY, "true", &mut Vec::new())
+/// Returns a message of a page with the property that tells its reader of missing messages before it.
+pub(crate) fn after_gap(message: &MessageRef<'_>) -> Message {
+    let mut properties = message.properties.raw().to_vec();
+    Property::User((GAP_PROPERTY, "true")).write(&mut properties);
+    MessageRef { properties: Properties::from_trusted_bytes(&properties), ..*message }.to_message()
+}
+
+/// An item that stands for the messages that are missing before `next`. It is read like a damaged one, so all readers learn of the gap.
+pub fn gap_mark(next: &MessageRef<'_>) -> MessageRef<'static> {
+    let (topic, properties, MessageRef { qos, created, .. }) = ("$stream-gap", Properties::NONE, *next);
+    MessageRef { topic, payload: &[], properties, qos, retain: false, created, expiry: None, publisher: GAP_PUBLISHER }
+}
+
+/// Decodes an item of the head. Returns `None` if it is damaged, or a [`gap_mark`].
+pub(crate) fn decode(bytes: &[u8]) -> Option<MessageRef<'_>> {
+    mqtt::message::decode(bytes).ok().filter(|it| it.publisher != GAP_PUBLISHER)
 }

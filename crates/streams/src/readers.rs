@@ -15,11 +15,14 @@ use futures_util::{FutureExt, Stream, StreamExt};
 use mqtt::Message;
 
 use crate::block::BLOCK_MESSAGES;
+use crate::clock::locate;
 use crate::cursor::Cursor;
 use crate::log::Log;
 use crate::page::{self, Method, Page, ReadError, Request};
 use tail::Tail;
 
+/// Maximum number of messages that the readers of one client get at a time.
+pub const BATCH_MAX: usize = 1_024;
 /// Maximum number of pages that are read at a time. It leaves most of the disk to the queues of sessions.
 const SCANS_MAX: usize = 2;
 const TICK_MS: u64 = 250;
@@ -64,7 +67,8 @@ pub struct Batch {
 }
 
 enum Event {
-    Scanned(ReadId, Result<Page, ReadError>),
+    /// Has the position from which the page was read.
+    Scanned(ReadId, Result<(u64, Page), ReadError>),
     Followed(String, Result<Page, ReadError>),
     Tick,
 }
@@ -144,22 +148,29 @@ impl<L: Log, F: FnMut(Batch)> Readers<'_, L, F> {
             let (cursor, limit, method) =
                 (cursor.clone(), *limit, if *reads_all { Method::Scan } else { Method::Search });
             let scan = async move {
-                let (stream, filter, from) = (&*cursor.stream, Some(&*cursor.filter), cursor.position);
-                Event::Scanned(id, page::read(log, Request { stream, filter, from, limit, method }).await)
+                let (stream, filter) = (&*cursor.stream, Some(&*cursor.filter));
+                let from = match cursor.start() {
+                    Some(start) => locate(log, stream, start).await?,
+                    None => cursor.position,
+                };
+                Ok((from, page::read(log, Request { stream, filter, from, limit, method }).await?))
             };
             self.scans += 1;
-            self.work.push(scan.boxed_local());
+            self.work.push(scan.map(move |outcome| Event::Scanned(id, outcome)).boxed_local());
         }
         if !self.open.is_empty() && !std::mem::replace(&mut self.is_ticking, true) {
             self.work.push(log.sleep(TICK_MS).map(|()| Event::Tick).boxed_local());
         }
     }
 
-    fn on_scanned(&mut self, id: ReadId, outcome: Result<Page, ReadError>) {
+    fn on_scanned(&mut self, id: ReadId, outcome: Result<(u64, Page), ReadError>) {
         self.scans -= 1;
         let Some((read, _)) = self.open.get_mut(&id) else { return };
         let (was_new, mut is_at_end) = (read.cursor.is_new(), true);
-        if let Ok(Page { horizon, messages, next, has_gap, .. }) = outcome {
+        if let Ok((from, Page { horizon, messages, next, has_gap, .. })) = outcome {
+            if was_new {
+                read.cursor.place(from);
+            }
             if read.cursor.align(horizon) {
                 return self.finish(id, Vec::new());
             }

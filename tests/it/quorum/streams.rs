@@ -14,25 +14,25 @@ use crate::tenants::{self, add_api_key, add_tenant, add_user, ctl, platform};
 const BAD_FILTER: u8 = 0x8F;
 const NOT_AUTHORIZED: u8 = 0x87;
 
-fn with_stream(count: usize, options: &str) -> Vec<Node> {
+pub fn with_stream(count: usize, options: &str) -> Vec<Node> {
     let nodes = quorum(count);
-    ctl(&nodes[0], &format!("streams create meters dev/# {options}")).has("$stream/meters@earliest").ok();
+    ctl(&nodes[0], &format!("streams create meters dev/# {options}")).has("$share/$stream:meters@earliest/dev/#").ok();
     nodes
 }
 
-fn state(node: &Node) -> Value {
+pub fn state(node: &Node) -> Value {
     platform(node, "GET /api/v4/streams/meters", "")["data"].take()
 }
 
-fn send_numbers(node: &Node, topic: &str, numbers: RangeInclusive<u32>) {
+pub fn send_numbers(node: &Node, topic: &str, numbers: RangeInclusive<u32>) {
     assert!(node.client("meter").publish_burst(topic, numbers).iter().all(|code| *code == 0));
 }
 
-fn numbers(client: &mut Client, count: usize) -> Vec<u32> {
+pub fn numbers(client: &mut Client, count: usize) -> Vec<u32> {
     (0..count).map(|_| client.message().text().parse().unwrap()).collect()
 }
 
-fn user_property(message: &Publish, name: &str) -> Option<String> {
+pub fn user_property(message: &Publish, name: &str) -> Option<String> {
     let key = prop::text(name);
     let mut values = message.props.iter().filter(|(id, _)| *id == prop::USER);
     values.find_map(|(_, pair)| Some(String::from_utf8_lossy(&pair.strip_prefix(&key[..])?[2..]).into_owned()))
@@ -199,7 +199,7 @@ fn a_stream_that_refuses_keeps_its_messages() {
 }
 
 /// Checks the code of the SUBACK, and that `acl explain` foretells it for the client of this stored id.
-fn subscribes_as_explained(node: &Node, client: &mut Client, id: &str, filter: &str, code: u8) {
+pub fn subscribes_as_explained(node: &Node, client: &mut Client, id: &str, filter: &str, code: u8) {
     let [id, topic] = [id, filter].map(|text| text.replace('#', "%23"));
     let explained = platform(node, &format!("GET /api/v4/explain?action=subscribe&clientid={id}&topic={topic}"), "");
     assert_eq!(explained["data"]["result"], if code == 1 { "allow" } else { "deny" }, "{id} {filter}: {explained}");

@@ -2,6 +2,7 @@
 
 pub(crate) mod messages;
 
+use broker::streams::catalog::ROUTED_PREFIX;
 use broker::streams::declaration::{Declaration, Kind};
 use broker::streams::log::Status;
 use management::Admin;
@@ -54,6 +55,8 @@ struct StreamState {
     bytes: Option<u64>,
     /// The stream has all messages from this time on, in milliseconds since 1970.
     complete_since: Option<u64>,
+    /// The filter by which a client reads all of it.
+    subscription: String,
     /// True if it refuses publishers.
     is_full: bool,
 }
@@ -85,6 +88,7 @@ fn state_of(declaration: &Declaration, overview: &Overview) -> Value {
     let (created_at, is_full) = (declaration.created_at, sum(|it| it.is_full.into()) > Some(0));
     match Entry::from_declaration(declaration) {
         Entry::Stream(entry) => json!(StreamState {
+            subscription: format!("{ROUTED_PREFIX}{}@earliest/{}", entry.name, entry.filter),
             entry,
             created_at,
             messages: sum(|it| it.extent.messages + it.head.count),

@@ -225,7 +225,8 @@ async fn check_limits(admin: &Admin, namespace: &Namespace, id: &str, filter: &s
     let zone = settings.zones.get(&zone).cloned().unwrap_or_default();
     let peer = (ip_address.parse().unwrap_or(IpAddr::from([0; 4])), 0).into();
     let who = AclSubject::new(&stored_id, username.as_deref(), peer).logged_in(&zone, grant.as_deref());
-    let own = mqtt::topic::ParsedFilter::parse(filter, None).map_or(filter, |parsed| parsed.filter());
+    let plain = broker::streams::catalog::plain_spelling(filter);
+    let own = mqtt::topic::ParsedFilter::parse(&plain, None).map_or(filter, |parsed| parsed.filter());
     // The filter of a stream may not name its topics.
     let mut filters = [own].into_iter().chain(own.starts_with("$stream/").then_some("#"));
     let sources = admin.node.access_control().sources();

@@ -59,7 +59,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command("streams create <Name> <Filter>", "Keep the history of the topics of a filter")
         .options(STREAM_OPTIONS)
         .post("streams")
-        .text("Created. Readers subscribe to $stream/{Name}@earliest"),
+        .text("Created. Readers subscribe to $share/$stream:{Name}@earliest/{Filter}"),
     command("streams show <Name>", "Show a stream").get("streams/{Name}").columns("*"),
     command("streams update <Name>", "Change the given options; a limit that deletes messages needs --yes")
         .options(STREAM_OPTIONS)

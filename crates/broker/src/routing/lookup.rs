@@ -115,6 +115,9 @@ impl Subscriptions {
     pub(crate) fn look_up(&self, targets: &mut Targets, topic: &str, interest: &Interest) {
         targets.reset(topic, routing_versions(self, interest));
         targets.is_observed = self.selection().may_watch(topic);
+        if self.streams.catalog.is_replay_topic(topic) {
+            return;
+        }
         let Targets { own, destinations, absent, groups, logs, qos0_only, .. } = targets;
         self.index.matches(topic, |_, targets| {
             for target in targets {

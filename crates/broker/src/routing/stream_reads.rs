@@ -1,25 +1,27 @@
 //! The readers of streams on one shard (ADR 0155). A reader is in one of two places. While its client has messages to take, it waits
 //! in the mailbox like a replay of retained messages, with its marker in `after`. While it waits for a batch, it is here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::Options;
 use streams::catalog::Catalog;
 use streams::cursor::Cursor;
-use streams::readers::{Demand, Read, ReadId};
+use streams::readers::{BATCH_MAX, Demand, Read, ReadId};
+use streams::resumptions::Resumptions;
 
 use crate::Effects;
 use crate::clients::client::Client;
 use crate::clients::mailbox::{Mailbox, RetainedReplay};
 
-/// Maximum number of messages that the readers of one client get at a time.
-const BATCH_MAX: usize = 1_024;
 pub(crate) const READERS_MAX: usize = 100;
 
 #[derive(Default)]
 pub(crate) struct StreamReads {
     pub catalog: Arc<Catalog>,
+    pub resumptions: Resumptions,
+    /// The slots of the clients that may have subscribed to a stream before it exists.
+    pub early: BTreeSet<u32>,
     asked: BTreeMap<(u32, u64), (ReadId, Cursor)>,
     last_number: u64,
 }
@@ -64,7 +66,9 @@ impl StreamReads {
     pub fn ask(&mut self, shard: u16, slot: u32, client: &Client, cursor: Cursor, fx: &mut impl Effects) {
         let readers = 1 + client.mailbox.replays().count() + self.asked_by(slot).count();
         let most = client.zone.max_mqueue_len.map_or(BATCH_MAX, |max| BATCH_MAX.min(max.div_ceil(2)));
-        let limit = most.saturating_sub(client.mailbox.total_queued()).div_ceil(readers);
+        let queued = client.mailbox.total_queued();
+        let is_delayed = self.resumptions.delays(slot, &cursor, queued, fx.epoch());
+        let limit = if is_delayed { 0 } else { most.saturating_sub(queued).div_ceil(readers) };
         self.last_number += 1;
         let (id, reads_all) = (ReadId { shard, slot, number: self.last_number }, self.catalog.reads_all(&cursor));
         self.asked.insert((slot, id.number), (id, cursor.clone()));

@@ -6,6 +6,7 @@ use model::access::{
 use model::{ConnId, DropReason, Settings, Stats};
 use mqtt::topic::ParsedFilter;
 use mqtt::{Message, MessageRef, Now, Packet};
+use streams::catalog::plain_spelling;
 
 use super::check_filter;
 use crate::clients::client::{Client, State};
@@ -41,7 +42,8 @@ impl Shard {
             }
             (Packet::Subscribe(subscribe), State::Connected { .. }) => {
                 for wanted in subscribe.filters() {
-                    let parsed = check_filter(wanted.filter, &client.zone).into_iter();
+                    let text = plain_spelling(wanted.filter);
+                    let parsed = check_filter(&text, &client.zone).into_iter();
                     let rights = parsed.flat_map(|parsed| subscriptions.rights_at_subscribe(client, parsed));
                     rights.for_each(|filter| need(Operation::Subscribe { qos: wanted.options.qos }, &filter));
                 }
@@ -58,12 +60,14 @@ impl Shard {
     }
 
     /// Drops at once the will of a client with attributes, if the ACL denies it. A session is stored without attributes, so
-    /// a rule about them could not deny the will after a restart. A will that is barred from its topic is dropped too.
+    /// a rule about them could not deny the will after a restart. So is a will with a barred topic, or with that of a replay.
     pub(super) fn drop_will_denied_by_attributes(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let is_barred = client.will.as_ref().is_some_and(|will| client.is_barred_from(will.message.view().topic));
-        if (is_barred || client.grant().is_some_and(|grant| !grant.attributes.is_empty()))
-            && self.acl().will_verdict(slot, now) == Some(Verdict::Deny)
+        let catalog = &self.subscriptions.streams.catalog;
+        let is_for_readers = client.will.as_ref().is_some_and(|it| catalog.is_replay_topic(it.message.view().topic));
+        let is_doubtful = is_barred || client.grant().is_some_and(|grant| !grant.attributes.is_empty());
+        if (is_for_readers || (is_doubtful && self.acl().will_verdict(slot, now) == Some(Verdict::Deny)))
             && let Some(will) = self.clients[slot].will.take()
         {
             self.reporter().drop_will(Some(slot), &will.message, WillDropCause::Denied, fx);

@@ -80,6 +80,9 @@ impl Shard {
         }
         let is_whole = self.clients[slot].subscriptions().len() == subscriptions;
         let rights = if is_whole { SessionRights::Kept } else { SessionRights::Reduced };
+        if subscriptions > 0 {
+            self.resume_readers(slot, now, fx);
+        }
         let withheld = if is_present { self.check_resumed_queue(slot, rights, fx) } else { Vec::new() };
         let client = &mut self.clients[slot];
         let mount = client.names.as_ref().and_then(|names| names.mount.as_deref()).unwrap_or_default();

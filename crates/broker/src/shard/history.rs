@@ -1,82 +1,160 @@
 //! Subscriptions to streams (ADR 0155). Such a subscription is an ordinary one with a *reader*, which asks the driver for batches.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use model::routing::groups::shared_key;
+use model::access::Verdict;
 use model::routing::linked;
 use model::{DropReason, Options};
 use mqtt::topic::ParsedFilter;
-use mqtt::{Message, Properties, Property, Reason};
-use streams::catalog::{Catalog, START_PROPERTY, parse_start};
+use mqtt::{Message, Now, Properties, Reason};
+use streams::catalog::{Admission, Catalog, Subscriber, has_prefix};
 use streams::cursor::Cursor;
 use streams::readers::Batch;
 
-use crate::clients::client::Client;
+use super::subscribe::filter_for_event;
+use crate::clients::client::State;
 use crate::clients::mailbox::RetainedReplay;
-use crate::routing::stream_reads::{READERS_MAX, StreamReads};
-use crate::sessions::ShardSessions;
+use crate::routing::stream_reads::READERS_MAX;
 use crate::{Effects, Shard};
 
-impl StreamReads {
+impl Shard {
     /// Checks a subscription against the catalog. Returns the cursor of a new reader, if it is one to a stream.
     #[inline]
     pub(super) fn check_declared(
-        &self,
-        (slot, client): (u32, &Client),
-        sessions: &ShardSessions,
-        (subscribed, qos): (ParsedFilter<'_>, u8),
+        &mut self,
+        slot: u32,
+        subscribed: ParsedFilter<'_>,
+        qos: u8,
         properties: Properties<'_>,
-        fx: &impl Effects,
+        fx: &mut impl Effects,
     ) -> Result<Option<Cursor>, Reason> {
-        let mounted = || [client.mountpoint(), subscribed.filter()].concat();
-        if let ParsedFilter::Shared { group, .. } = subscribed
-            && self.catalog.has_queues()
-            && self.catalog.needs_persistent_workers(&shared_key(group, &mounted()))
-            && (qos == 0 || !sessions.outlives_node(client))
-        {
-            return Err(Reason::ImplementationSpecific);
+        if self.subscriptions.streams.catalog.is_empty() && !has_prefix(subscribed.filter()) {
+            return Ok(None);
         }
-        let Some(address) = self.catalog.address(client.mountpoint(), subscribed.filter()) else { return Ok(None) };
-        let of_property =
-            || properties.find(|it| if let Property::User((START_PROPERTY, text)) = it { Some(text) } else { None });
-        // The time zone of a client is unknown.
-        let now = config::human::Now { unix_ms: fx.epoch().0, utc_offset: None };
-        let start = parse_start(address.start.or_else(of_property).unwrap_or("latest"), now).ok();
-        let (subscription, others) = (mounted(), self.cursors_of(slot, client));
-        match start.filter(|_| address.exists && matches!(subscribed, ParsedFilter::Plain(_))) {
-            None => Err(Reason::TopicFilterInvalid),
-            _ if client.is_barred_from(&address.filter) => Err(Reason::NotAuthorized),
-            _ if client.expiry > 0 && !sessions.outlives_node(client) => Err(Reason::ImplementationSpecific),
-            _ if others.iter().filter(|it| it.subscription != subscription).count() >= READERS_MAX => {
-                Err(Reason::QuotaExceeded)
+        let (client, streams) = (&self.clients[slot], &mut self.subscriptions.streams);
+        let subscriber = Subscriber {
+            mount: client.mountpoint(),
+            is_persistent: client.expiry > 0,
+            outlives_node: self.sessions.outlives_node(client),
+        };
+        let now = fx.epoch();
+        let mut log = |cause: &str| fx.log_idle_subscription(&client.id, &filter_for_event(subscribed), cause);
+        let (reason, cause) = match streams.catalog.admit(subscriber, (subscribed, qos), properties, now) {
+            Admission::Ordinary(advice) => {
+                advice.inspect(|it| log(it));
+                streams.early.extend(has_prefix(subscribed.filter()).then_some(slot));
+                return Ok(None);
             }
-            Some(start) => {
-                let now = (client.expiry > 0).then(|| fx.epoch());
-                Ok(Some(Cursor::new(subscription, address.stream, address.filter, start, now)))
+            Admission::Reader(new) if client.is_barred_from(&new.filter) => return Err(Reason::NotAuthorized),
+            Admission::Reader(new) => {
+                if streams.cursors_of(slot, client).iter().filter(|it| !it.reads_same(&new)).count() < READERS_MAX {
+                    return Ok(Some(new));
+                }
+                (Reason::QuotaExceeded, format!("a client may have {READERS_MAX} subscriptions to streams"))
             }
-        }
+            Admission::Refused(reason, cause) => (reason, cause),
+        };
+        log(&cause);
+        Err(reason)
     }
 
-    /// Gives a subscription its reader. A repeated SUBSCRIBE keeps the position.
+    /// Gives a subscription its reader. A repeated SUBSCRIBE keeps the position, and one with another START ends the former.
     #[cold]
-    pub(super) fn begin_reader(&self, slot: u32, client: &mut Client, sessions: &mut ShardSessions, cursor: &Cursor) {
-        if self.cursors_of(slot, client).iter().all(|it| it.subscription != cursor.subscription) {
-            sessions.queue_history(slot, client, Vec::new(), cursor);
-            client.mailbox.replays_mut().push_back(RetainedReplay::from_cursor(cursor));
+    pub(super) fn begin_reader(&mut self, slot: u32, new: Cursor, fx: &mut impl Effects) {
+        let mut cursor = new.clone();
+        for old in self.subscriptions.streams.cursors_of(slot, &self.clients[slot]) {
+            if old.subscription != new.subscription && !old.reads_same(&new) {
+                continue;
+            }
+            let repeated = old.repeated_by(&new);
+            let successor = repeated.is_none().then_some(&*new.subscription);
+            self.subscriptions.streams.resumptions.claim(slot, &old, successor, fx.epoch());
+            cursor = repeated.unwrap_or(cursor);
+            if old.subscription != new.subscription
+                && let Some(key) = self.subscriptions.subscription_key(None, &old.subscription)
+            {
+                self.end_subscription(slot, key, Properties::NONE, fx);
+            }
+        }
+        let client = &mut self.clients[slot];
+        self.subscriptions.streams.cancel(slot, &cursor.subscription, fx);
+        client.mailbox.end_replays(&cursor.subscription);
+        self.sessions.queue_history(slot, client, Vec::new(), &cursor);
+        client.mailbox.replays_mut().push_back(RetainedReplay::from_cursor(&cursor));
+    }
+
+    /// Takes a connection that has resumed a session with subscriptions.
+    pub(super) fn resume_readers(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let (client, streams) = (&self.clients[slot], &mut self.subscriptions.streams);
+        streams.resumptions.begin(slot, streams.cursors_of(slot, client), fx.epoch());
+        self.begin_early_readers(slot, now, fx);
+    }
+
+    /// Replaces the streams and declared queues that the shard knows.
+    pub fn set_catalog(&mut self, catalog: Arc<Catalog>, now: Now, fx: &mut impl Effects) {
+        self.subscriptions.set_catalog(catalog);
+        for slot in std::mem::take(&mut self.subscriptions.streams.early) {
+            let Some(State::Connected { conn, .. }) = self.clients.get(slot).map(|it| &it.state) else { continue };
+            let conn = *conn;
+            if !self.begin_early_readers(slot, now, fx)
+                && let State::Connected { session, .. } = &mut self.clients[slot].state
+            {
+                // The SUBSCRIBE of its next connection asks the back end.
+                session.close(Reason::AdministrativeAction, fx.out(conn));
+            }
+            self.start_retained_replay(slot, fx);
+            self.end_if_closing(slot, conn, now, fx);
         }
     }
-}
 
-impl Shard {
-    /// Replaces the streams and declared queues that the shard knows.
-    pub fn set_catalog(&mut self, catalog: Arc<Catalog>) {
-        self.subscriptions.set_catalog(catalog);
+    /// Gives their readers to the subscriptions that are older than their streams. Returns false if one needs a verdict of a back end.
+    fn begin_early_readers(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> bool {
+        let (client, index) = (&self.clients[slot], &self.subscriptions.index);
+        let plain = client.subscriptions().iter().filter(|it| it.group().is_none());
+        let named = plain.map(|it| (index.filter(it.filter), it.options()));
+        let early = named.filter(|(filter, _)| has_prefix(client.strip_mountpoint(filter)));
+        let mut is_decided = true;
+        for (filter, options) in Vec::from_iter(early.map(|(filter, options)| (filter.to_owned(), options))) {
+            // The reader of an earlier filter may have replaced this one.
+            let key = self.subscriptions.subscription_key(None, &filter);
+            let (client, streams) = (&self.clients[slot], &mut self.subscriptions.streams);
+            let is_own = key.is_some_and(|key| client.subscription(key).is_some());
+            let text = client.strip_mountpoint(&filter);
+            if !is_own || streams.cursors_of(slot, client).iter().any(|it| it.subscription == filter) {
+                continue;
+            } else if streams.catalog.address(client.mountpoint(), text).is_none_or(|it| !it.exists) {
+                streams.early.insert(slot);
+                continue;
+            }
+            let rights = Vec::from_iter(self.subscriptions.rights_at_subscribe(client, ParsedFilter::Plain(text)));
+            let (is_assigned, client) = (self.subscriptions.is_filter_assigned(slot, &filter), &mut self.clients[slot]);
+            let check = |it: &Cow<'_, str>| {
+                self.permissions.check_locally(client, options.acl_operation(), it, now, &mut self.stats)
+            };
+            if let Some(verdict) =
+                rights.iter().filter(|_| !is_assigned).map(check).find(|it| *it != Some(Verdict::Allow))
+            {
+                fx.log_idle_subscription(
+                    &client.id,
+                    text,
+                    "it is older than its stream, and the ACL has not allowed the history",
+                );
+                is_decided &= verdict.is_some();
+            } else if let Ok(Some(new)) =
+                self.check_declared(slot, ParsedFilter::Plain(text), options.qos, Properties::NONE, fx)
+            {
+                self.begin_reader(slot, new.before_stream(), fx);
+            }
+        }
+        is_decided
     }
 
     /// The answer to [`crate::StorageEffects::read_stream`].
-    pub fn on_stream_read(&mut self, Batch { id, messages, cursor, .. }: Batch, fx: &mut impl Effects) {
+    pub fn on_stream_read(&mut self, Batch { id, mut messages, cursor, .. }: Batch, fx: &mut impl Effects) {
         let (slot, key) = (id.slot, self.subscriptions.subscription_key(None, &cursor.subscription));
         let Some(before) = self.subscriptions.streams.take(id) else { return };
+        self.subscriptions.streams.resumptions.omit_sent(slot, &cursor, &mut messages);
         let client = &mut self.clients[slot];
         let Some(own) = key.and_then(|key| client.subscription(key)).map(|own| own.options()) else { return };
         let is_assigned = self.subscriptions.is_filter_assigned(slot, &cursor.subscription);

@@ -11,6 +11,7 @@ use model::{ConnId, Options};
 use mqtt::packet::{RetainHandling, Subscribe, SubscribeFilter, SubscriptionOptions};
 use mqtt::topic::{ParsedFilter, has_wildcard};
 use mqtt::{Now, Properties, Reason, Version};
+use streams::catalog::plain_spelling;
 
 use crate::clients::client::{Client, State};
 use crate::clients::pending::PendingAnswers;
@@ -61,6 +62,7 @@ impl Shard {
             || self.subscriptions.wants_event(EventKind::Subscribed);
         let mut events = is_observed.then(SubscribeEvents::default);
         for wanted in packet.filters() {
+            let wanted = SubscribeFilter { filter: &plain_spelling(wanted.filter), ..wanted };
             let code = self.subscribe_filter(packet, &wanted, &mut answer, &mut events, now, fx);
             answer.codes.push(code.unwrap_or_else(|reason| {
                 self.stats.packets_subscribe_error += 1;
@@ -111,13 +113,7 @@ impl Shard {
             fx.report_event(Event::Denied { client, operation, topic: wanted.filter });
         }
         let subscribed = allowed?;
-        let reader = self.subscriptions.streams.check_declared(
-            (slot, &self.clients[slot]),
-            &self.sessions,
-            (subscribed, wanted.options.qos as u8),
-            packet.properties,
-            fx,
-        )?;
+        let reader = self.check_declared(slot, subscribed, wanted.options.qos as u8, packet.properties, fx)?;
         if let Some(events) = events {
             events.allowed.push((filter_for_event(subscribed), wanted.options));
         }
@@ -153,7 +149,7 @@ impl Shard {
             events.made.push((filter_with_group(group.as_deref(), &filter), options, request));
         }
         if let Some(cursor) = reader {
-            self.subscriptions.streams.begin_reader(slot, &mut self.clients[slot], &mut self.sessions, &cursor);
+            self.begin_reader(slot, cursor, fx);
         } else if group.is_none() && should_send_retained(retain_handling, added) {
             self.clients.schedule_retained_replay(slot, &filter, options, &self.settings);
         }
@@ -171,16 +167,9 @@ impl Shard {
         let mut is_announced = false;
         for (text, asked) in all {
             let is_open = |it: &ParsedFilter<'_>| !self.clients[slot].is_barred_from_unmounted(it.filter());
+            let text = plain_spelling(&text);
             let Some(parsed) = ParsedFilter::parse(&text, None).filter(is_open) else { continue };
-            let Ok(reader) = self.subscriptions.streams.check_declared(
-                (slot, &self.clients[slot]),
-                &self.sessions,
-                (parsed, asked.qos as u8),
-                Properties::NONE,
-                fx,
-            ) else {
-                continue;
-            };
+            let Ok(reader) = self.check_declared(slot, parsed, asked.qos as u8, Properties::NONE, fx) else { continue };
             let options =
                 self.clients.subscription_options(slot, &SubscribeFilter { filter: &text, options: asked }, 0);
             let (group, filter) = self.clients[slot].group_and_mounted_filter(parsed);
@@ -190,7 +179,7 @@ impl Shard {
             let request = SubscribeDetails { is_new: added.is_new, retain_handling, ..SubscribeDetails::default() };
             self.announce_subscription(slot, group.as_deref(), &filter, options, request, fx);
             if let Some(cursor) = reader {
-                self.subscriptions.streams.begin_reader(slot, &mut self.clients[slot], &mut self.sessions, &cursor);
+                self.begin_reader(slot, cursor, fx);
             } else if group.is_none() && should_send_retained(retain_handling, added) {
                 self.clients.schedule_retained_replay(slot, &filter, options, &self.settings);
             }
@@ -313,19 +302,14 @@ impl Shard {
         wanted: SubscriptionOptions,
         fx: &mut impl Effects,
     ) -> bool {
-        let (Some(slot), Some(subscribed)) = (self.clients.find(client), ParsedFilter::parse(text, None)) else {
+        let text = plain_spelling(text);
+        let (Some(slot), Some(subscribed)) = (self.clients.find(client), ParsedFilter::parse(&text, None)) else {
             return false;
         };
         if matches!(subscribed, ParsedFilter::Exclusive(_)) || !self.clients[slot].accepts_subscriptions() {
             return false;
         }
-        let Ok(reader) = self.subscriptions.streams.check_declared(
-            (slot, &self.clients[slot]),
-            &self.sessions,
-            (subscribed, wanted.qos as u8),
-            Properties::NONE,
-            fx,
-        ) else {
+        let Ok(reader) = self.check_declared(slot, subscribed, wanted.qos as u8, Properties::NONE, fx) else {
             return false;
         };
         let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);
@@ -345,7 +329,7 @@ impl Shard {
         let request = SubscribeDetails { is_new: added.is_new, ..SubscribeDetails::default() };
         self.announce_subscription(slot, group.as_deref(), &filter, options, request, fx);
         if let Some(cursor) = reader {
-            self.subscriptions.streams.begin_reader(slot, &mut self.clients[slot], &mut self.sessions, &cursor);
+            self.begin_reader(slot, cursor, fx);
             self.start_retained_replay(slot, fx);
         } else if group.is_none() && added.is_new && retain_handling != RetainHandling::Never {
             self.clients.schedule_retained_replay(slot, &filter, options, &self.settings);

@@ -8,6 +8,7 @@ use model::{ConnId, Stats};
 use mqtt::packet::Unsubscribe;
 use mqtt::topic::ParsedFilter;
 use mqtt::{Now, Properties, Reason};
+use streams::catalog::plain_spelling;
 
 use super::subscribe::filter_for_event;
 use crate::clients::client::State;
@@ -30,7 +31,8 @@ impl Shard {
             self.subscriptions.report_unsubscribing(slot, packet, &self.clients, fx);
         }
         let mut codes = Vec::new();
-        for text in packet.filters() {
+        for text in packet.filters().map(plain_spelling) {
+            let text = &*text;
             // Also try the original filter, because the subscription may be older than the rewrite rule.
             let rewritten = self.subscriptions.rewritten_filter(slot, text, &self.clients, fx).ok().flatten();
             let is_ended = rewritten.is_some_and(|new| self.unsubscribe(slot, &new, packet.properties, fx))
@@ -49,7 +51,9 @@ impl Shard {
     /// Unsubscribes a client from a filter at an operator's request. Returns false if there is no such client or
     /// subscription.
     pub fn unsubscribe_for_client(&mut self, client: &str, text: &str, fx: &mut impl Effects) -> bool {
-        self.clients.find(client).is_some_and(|slot| self.unsubscribe(slot, text, Properties::NONE, fx))
+        self.clients
+            .find(client)
+            .is_some_and(|slot| self.unsubscribe(slot, &plain_spelling(text), Properties::NONE, fx))
     }
 
     /// Ends a subscription whose filter is written as the client wrote it. Returns false if there is none.
@@ -154,8 +158,9 @@ impl Subscriptions {
     #[cold]
     fn report_unsubscribing(&self, slot: u32, packet: &Unsubscribe<'_>, clients: &Directory, fx: &mut impl Effects) {
         let key = |text| {
-            let rewritten = self.rewritten_filter(slot, text, clients, fx).ok().flatten();
-            ParsedFilter::parse(rewritten.as_deref().unwrap_or(text), None).map(filter_for_event)
+            let text = plain_spelling(text);
+            let rewritten = self.rewritten_filter(slot, &text, clients, fx).ok().flatten();
+            ParsedFilter::parse(rewritten.as_deref().unwrap_or(&text), None).map(filter_for_event)
         };
         let keys: Vec<_> = packet.filters().filter_map(key).collect();
         let filters: Vec<_> = keys.iter().map(String::as_str).collect();

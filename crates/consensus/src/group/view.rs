@@ -47,6 +47,13 @@ impl<M: Machine, T> Group<M, T> {
         self.leader_in_term(now).map(|(.., node)| node)
     }
 
+    /// The present by the clock of the log, and by the wall clock of the leader. A follower counts on from the latest entry.
+    pub fn leader_clocks(&self, now: Now) -> (u64, u64) {
+        let (time, latest) = (self.clock.read(now), self.ledger.time);
+        let leads = self.leader(now).is_none() || self.engine.as_ref().is_some_and(|engine| engine.is_leader());
+        (time, if leads { now.unix } else { latest.unix + time.saturating_sub(latest.time) })
+    }
+
     /// The milliseconds by which the wall clock of a node is behind the own one; 0 if this process has never heard that node.
     pub fn clock_lag_of(&self, node: NodeKey, now: Now) -> u64 {
         self.peers.clock_offset(node).map_or(0, |offset| now.unix.saturating_sub(now.at.saturating_add(offset)))

@@ -314,6 +314,10 @@ impl NodeEffects for ShardEffects {
         tracing::warn!(clientid, filter, "at a resume, {outcome}");
     }
 
+    fn log_idle_subscription(&mut self, clientid: &str, filter: &str, cause: &str) {
+        tracing::warn!(clientid, filter, cause, "a subscription gets nothing from a stream or queue");
+    }
+
     fn report_cut_off(&mut self, clientid: &str, operation: broker::access::Operation, topic: &str) {
         if !operation.is_publish() {
             tracing::warn!(

@@ -48,6 +48,7 @@ impl Replica {
     pub(crate) fn query_declared(&mut self, asker: Asker, query: Query, now: Now) {
         let is_usable = self.mode != ReplicaMode::Off && self.group.has_caught_up_since_start();
         let leads = self.group.leader(now) == Some(self.node) && self.mode == ReplicaMode::Ready;
+        let clocks = self.group.leader_clocks(now);
         let answer = match (query, asker) {
             (Query::Change(change), Asker::Own(query)) if self.has_log() => {
                 let mut request = Vec::new();
@@ -65,21 +66,21 @@ impl Replica {
             _ if !is_usable => None,
             (Query::Survey(audience), _) => {
                 let all = self.sessions().declared.by_slot.iter().map(|(slot, own)| (*slot, own));
-                self.survey(self.sessions().statuses(all, audience == Audience::Operator), now)
+                self.survey(self.sessions().statuses(all, audience == Audience::Operator, clocks), now)
             }
             (Query::SurveyOf(ids), _) => {
                 let named = ids.iter().filter_map(|id| self.sessions().find_declared(id));
-                self.survey(self.sessions().statuses(named, true), now)
+                self.survey(self.sessions().statuses(named, true, clocks), now)
             }
             (Query::Excess(id, terms), _) => {
                 let (sessions, found) = (self.sessions(), self.sessions().find_declared(&id));
-                Some(Answer::Count(found.map_or(0, |(slot, own)| sessions.excess(slot, own, terms, now.unix))))
+                Some(Answer::Count(found.map_or(0, |(slot, own)| sessions.excess(slot, own, terms, clocks))))
             }
             (Query::Read(id, Wanted::Next(from, count)), _) => {
                 self.consumers.needs_turn = true;
                 return self.consumers.declared.waiting.push((asker, id, (from, count), now.at + POLL_MS));
             }
-            (Query::Read(id, wanted), _) => return self.read_declared(asker, id, &wanted),
+            (Query::Read(id, wanted), _) => return self.read_declared(asker, id, &wanted, now),
         };
         self.answer_declared(asker, answer);
     }
@@ -107,12 +108,12 @@ impl Replica {
             {
                 self.consumers.declared.waiting.push((asker, id, (from, count), until));
             } else {
-                self.read_declared(asker, id, &Wanted::From(from, count));
+                self.read_declared(asker, id, &Wanted::From(from, count), now);
             }
         }
     }
 
-    fn read_declared(&mut self, asker: Asker, id: String, wanted: &Wanted) {
+    fn read_declared(&mut self, asker: Asker, id: String, wanted: &Wanted, now: Now) {
         let sessions = self.sessions();
         let Some((slot, own)) = sessions.find_declared(&id) else {
             return self.answer_declared(asker, (!self.is_guest()).then_some(Answer::Excerpt(None)));
@@ -123,7 +124,7 @@ impl Replica {
         let horizon = Horizon { trimmed_until: own.extent.trimmed_until, end: queue.next, history, is_forked };
         let unread = |it: &QueueItem| Some((Item { id: it.item_id(), form: it.form(), bytes: None }, it.stored?.blob));
         let (items, blobs): (_, Vec<_>) = items.iter().filter_map(unread).unzip();
-        let excerpt = Excerpt { horizon, items, has_more };
+        let excerpt = Excerpt { horizon, items, has_more, now: Some(self.group.leader_clocks(now).1) };
         if blobs.is_empty() {
             return self.answer_declared(asker, Some(Answer::Excerpt(Some(excerpt))));
         }
@@ -184,8 +185,9 @@ impl Sessions {
         &self,
         of: impl IntoIterator<Item = (u32, &'a Declared)>,
         finds_all_jobs: bool,
+        clocks: (u64, u64),
     ) -> Vec<Status> {
-        let mut all = Vec::from_iter(of.into_iter().map(|(slot, own)| self.status(slot, own)));
+        let mut all = Vec::from_iter(of.into_iter().map(|(slot, own)| self.status(slot, own, clocks)));
         let mut jobs = None;
         for status in all.iter_mut().filter(|it| finds_all_jobs && it.declaration.kind() == Kind::Queue) {
             let jobs = jobs.get_or_insert_with(|| self.count_shared_in_flight());
@@ -208,17 +210,18 @@ impl Sessions {
         counts
     }
 
-    fn status(&self, slot: u32, Declared { declaration, extent, .. }: &Declared) -> Status {
+    fn status(&self, slot: u32, Declared { declaration, extent, .. }: &Declared, clocks: (u64, u64)) -> Status {
         let (queue, key) = (self.table[slot].queue(), declaration.subscription());
         let key = if declaration.kind() == Kind::Queue { key.as_str() } else { "" };
         let (waiting, workers) = (self.work_queues.get(key), || self.workers(key, 0));
+        let time = |item: QueueItem| item.stored_at(clocks).saturating_mul(1_000);
         let is_full = |owner| self.crowded.get(&owner).is_some_and(Option::is_some);
         Status {
             declaration: declaration.clone(),
             extent: *extent,
             head: Amount { count: queue.len() - extent.items.count, bytes: queue.bytes() - extent.items.bytes },
-            first_in_head: queue.iter_from_position(extent.sealed_until).next().map(|item| item.position),
-            first_block: queue.backlog.front().filter(|_| extent.items.count > 0).map(|item| item.position),
+            first_in_head: queue.iter_from_position(extent.sealed_until).next().map(time),
+            first_block: queue.backlog.front().filter(|_| extent.items.count > 0).map(time),
             is_full: is_full(QueueOwner::Session(slot)) || is_full(QueueOwner::Group(key.into())),
             waiting: waiting.map_or(Amount::default(), |it| Amount { count: it.len(), bytes: it.bytes() }),
             waiting_since: waiting.and_then(|it| Some(it.backlog.front()?.stored?.created)),

@@ -62,10 +62,13 @@ impl Sessions {
         let (lost, steps) = match (present.filter(|_| keeps_data), terms) {
             (Some((slot, own)), None) => {
                 let searched = if own.declaration.kind() == Kind::Queue { self.table.len() as u64 } else { 0 };
-                (self.statuses([(slot, own)], true).iter().map(|it| it.count()).sum(), searched)
+                (
+                    self.statuses([(slot, own)], true, (self.at.time, self.at.unix)).iter().map(|it| it.count()).sum(),
+                    searched,
+                )
             }
             (Some((slot, own)), Some(Terms::Stream(terms))) => {
-                (self.excess(slot, own, terms, self.at.unix), own.extent.items.count)
+                (self.excess(slot, own, terms, (self.at.time, self.at.unix)), own.extent.items.count)
             }
             // A queue beyond its limits refuses new jobs, and keeps those that it has.
             (Some(_), Some(Terms::Queue(_))) | (None, _) => (0, 0),

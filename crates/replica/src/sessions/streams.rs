@@ -75,10 +75,12 @@ impl Sessions {
         let (age_max, before, at) = (u64::from(terms.max_age_secs), own.extent.messages, self.at);
         let bytes_max =
             if terms.refuses { u64::MAX } else { self.counters.room.resolve(terms.max_bytes).min(bytes_max) };
+        let has_version_6 = self.has_version_6();
         let is_old = |item: &QueueItem| {
+            let stored_at = if has_version_6 { item.stored_at((at.time, at.unix)) } else { item.position / 1_000 };
             age_max > 0
                 && u64::from(item.affinity) + age_max <= at.time / 1_000
-                && item.position / 1_000 + age_max * 1_000 <= at.unix
+                && stored_at + age_max * 1_000 <= at.unix
         };
         self.change_queue(slot, |editor| {
             for _ in 0..TRIMMED_MAX {
@@ -93,13 +95,14 @@ impl Sessions {
             }
         });
         self.update_session(slot, |session| session.facts = own.encode());
-        self.work.needs_new_version |= terms.max_bytes == config::AUTO_BYTES && own.extent.messages < before;
+        let is_new_rule = terms.max_bytes == config::AUTO_BYTES || own.extent.trimmed_until / 1_000 > at.unix;
+        self.work.needs_new_version |= has_version_6 && is_new_rule && own.extent.messages < before;
         before - own.extent.messages
     }
 
-    /// Counts the messages that a stream would drop because of new terms, at this time in milliseconds since 1970. The head counts with
+    /// Counts the messages that a stream would drop because of new terms, at these [times](QueueItem::stored_at). The head counts with
     /// its size before compression.
-    pub(crate) fn excess(&self, slot: u32, own: &Declared, new: StreamTerms, unix: u64) -> u64 {
+    pub(crate) fn excess(&self, slot: u32, own: &Declared, new: StreamTerms, clocks: (u64, u64)) -> u64 {
         let Terms::Stream(old) = own.declaration.terms else { return 0 };
         let age = |it: StreamTerms| if it.max_age_secs == 0 { u64::MAX } else { u64::from(it.max_age_secs) * 1_000 };
         let size = |it: StreamTerms| if it.refuses { u64::MAX } else { self.counters.room.resolve(it.max_bytes) };
@@ -107,7 +110,7 @@ impl Sessions {
         let (age_max, bytes_max, queue) = (lowered(&age), lowered(&size), self.table[slot].queue());
         let (mut bytes, mut messages) = (queue.bytes(), 0);
         for item in queue.iter_from_position(0) {
-            if bytes <= bytes_max && (item.position / 1_000).saturating_add(age_max) > unix {
+            if bytes <= bytes_max && item.stored_at(clocks).saturating_add(age_max) > clocks.1 {
                 break;
             }
             bytes = bytes.saturating_sub(item.bytes());

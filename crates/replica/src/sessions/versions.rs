@@ -15,6 +15,7 @@
 //! Version 6, of release 0.7, lets a queue with `auto` make room or give way, and marks the message after a drop (ADR 0167).
 //! It gives the size `auto` a value, and dates a new session by its CONNECT (ADR 0168).
 //! It checks the condition of a change to a stream or a declared queue (ADR 0176).
+//! It lets a stream age whose positions a wrong clock has put into the future (ADR 0181).
 //! Release 0.6 must be able to read its checkpoints, and replays its entries as version 5. So a rule of version 6 sets
 //! `work.needs_new_version` when it changes the outcome.
 

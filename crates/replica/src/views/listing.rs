@@ -69,7 +69,8 @@ impl<'a> ListedSession<'a> {
 
     /// Returns the filter as the session would store it, with the session's mountpoint.
     fn mounted_filter(&self, text: &str) -> Option<String> {
-        let parsed = ParsedFilter::parse(text, None)?;
+        let text = streams::catalog::plain_spelling(text);
+        let parsed = ParsedFilter::parse(&text, None)?;
         let filter = format!("{}{}", self.facts.mount, parsed.filter());
         Some(if let ParsedFilter::Shared { group, .. } = parsed { shared_key(group, &filter) } else { filter })
     }

@@ -65,12 +65,12 @@ impl World {
     /// Starts the procedures for streams and queues in a new process.
     pub(super) fn serve_declarations(&mut self, host: usize) {
         let records = self.declarations.clone();
-        let Some(process) = self.hosts[host].process.as_mut().filter(|_| !records.is_empty()) else { return };
+        let Some((process, now)) = self.process(host).filter(|_| !records.is_empty()) else { return };
         let catalog = Arc::new(Catalog::new(records.values().filter_map(|record| record.declaration.as_ref())));
         let (sender, demands) = mpsc::unbounded();
-        for worker in &mut process.workers {
-            worker.shard.set_catalog(catalog.clone());
-            worker.io.stream_readers = Some(sender.clone());
+        for number in 0..process.workers.len() {
+            process.workers[number].io.stream_readers = Some(sender.clone());
+            process.shard_input(number, now, |shard, now, fx| shard.set_catalog(catalog.clone(), now, fx));
         }
         let (node, log) = (process.tasks.handle.clone(), process.tasks.handle.clone());
         node.spawn(async move { keeper::keep(&log, &Declared(records)).await });

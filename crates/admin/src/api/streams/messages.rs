@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use broker::streams::catalog::parse_start;
+use broker::streams::clock::locate;
 use broker::streams::cursor::Start;
 use broker::streams::declaration::Kind;
 use broker::streams::log::{Failure, Form};
@@ -33,7 +34,7 @@ pub struct HistoryPage {
     pub next: u64,
     pub until: u64,
     pub hasnext: bool,
-    /// True if some of the wanted messages are damaged on all disks.
+    /// True if some of the wanted messages are lost: damaged on all disks, or trimmed during a split.
     pub has_gap: bool,
 }
 
@@ -76,17 +77,21 @@ fn format_and_limit(admin: &Admin, request: &Request) -> Result<(MessageFormat, 
     (1..=LIMIT_MAX).contains(&limit).then_some((format, limit as usize)).ok_or_else(invalid)
 }
 
-fn position(request: &Request, name: &str, default: u64) -> Result<u64> {
-    let Some(text) = request.query(name) else { return Ok(default) };
-    match parse_start(text, platform::format::now()) {
-        Ok(Start::At(position) | Start::Latest(position)) => Ok(position),
-        Err(cause) => Err(Refusal::bad_parameter(format!("{name}: {cause}"))),
+fn start(request: &Request, name: &str) -> Result<Option<Start>> {
+    let parsed = request.query(name).map(|text| parse_start(text, platform::format::now()));
+    parsed.transpose().map_err(|cause| Refusal::bad_parameter(format!("{name}: {cause}")))
+}
+
+fn unreadable(error: ReadError) -> Refusal {
+    match error {
+        ReadError::NoSuchStream => Refusal::no_quorum("the Raft log does not have this stream yet".into()),
+        ReadError::Unavailable => Refusal::no_quorum("the Raft log does not answer".into()),
     }
 }
 
 pub async fn history(admin: &Admin, request: Request) -> Result<Answer> {
     let (stream, (format, limit)) = (find(admin, Kind::Stream, &request)?, format_and_limit(admin, &request)?);
-    let (next, until) = (position(&request, "from", 0)?, position(&request, "until", u64::MAX)?);
+    let (from, until) = (start(&request, "from")?, start(&request, "until")?);
     if request.query("filter").is_some_and(|filter| !mqtt::topic::valid_filter(filter, None)) {
         return Err(Refusal::bad_parameter("filter must be a topic filter, such as dev/4711/#"));
     }
@@ -95,6 +100,8 @@ pub async fn history(admin: &Admin, request: Request) -> Result<Answer> {
     let (log, runtime) = (NodeLog(admin.node.clone()), Handle::current());
     let _permit = SEARCHES[usize::from(request.namespace.is_platform())].acquire().await;
     let read = move || {
+        let position = |start| runtime.block_on(locate(&log, &stream.name, start)).map_err(unreadable);
+        let (next, until) = (from.map_or(Ok(0), position)?, until.map_or(Ok(u64::MAX), position)?);
         let mut found = HistoryPage { messages: Vec::new(), next, until, hasnext: true, has_gap: false };
         let (began, mut bytes, method) =
             (Instant::now(), 0, if filter.is_some() { Method::Search } else { Method::Scan });
@@ -102,10 +109,7 @@ pub async fn history(admin: &Admin, request: Request) -> Result<Answer> {
         {
             let (filter, from, limit) = (filter.as_deref(), found.next, limit - found.messages.len());
             let wanted = page::Request { stream: &stream.name, filter, from, limit, method };
-            let page = runtime.block_on(page::read(&log, wanted)).map_err(|error| match error {
-                ReadError::NoSuchStream => Refusal::no_quorum("the Raft log does not have this stream yet".into()),
-                ReadError::Unavailable => Refusal::no_quorum("the Raft log does not answer".into()),
-            })?;
+            let page = runtime.block_on(page::read(&log, wanted)).map_err(unreadable)?;
             (found.until, found.has_gap) = (found.until.min(page.horizon.end), found.has_gap || page.has_gap);
             (found.next, found.hasnext) = (page.next.min(found.until), page.next < found.until);
             for (ts, message) in page.messages.iter().take_while(|(ts, _)| *ts < found.until) {

@@ -130,7 +130,7 @@ const CASES: &[(&str, u8, &str)] = &[
     ("queues dead-letters print delete", 0, "Dead letters deleted: 2\n"),
     ("queues dead-letters print", 0, "No entries.\n"),
     ("streams list", 0, "NAME\na\\nb\n"),
-    ("streams create m d/#", 0, "Created. Readers subscribe to $stream/m@earliest\n"),
+    ("streams create m d/#", 0, "Created. Readers subscribe to $share/$stream:m@earliest/d/#\n"),
     ("streams show m", 0, "name      m\nmessages  0\n"),
     ("streams update m --max-age 1d", 0, "ok\n"),
     ("streams delete m", 0, "ok\n"),

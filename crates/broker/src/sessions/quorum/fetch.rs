@@ -206,6 +206,7 @@ impl Shard {
     }
 
     fn resend_inflight(&mut self, slot: u32, next: Delivery, fx: &mut impl Effects) {
+        next.message.iter().for_each(|it| self.subscriptions.streams.resumptions.record(slot, it));
         let Delivery { item, mut message } = next.with_gap_told();
         let options = Options::unpack(item.options);
         let rights = self.sessions.outbox.attachment_mut(slot).map_or(SessionRights::Kept, |own| own.rights);
@@ -239,6 +240,7 @@ impl Shard {
     /// id.
     fn enqueue_from_raft_log(&mut self, slot: u32, next: Delivery, fx: &mut impl Effects) {
         let item = next.item;
+        next.message.iter().for_each(|it| self.subscriptions.streams.resumptions.record(slot, it));
         let (Some(queued), Some(attachment)) =
             (QueuedMessage::from_delivery(next.with_gap_told()), self.sessions.outbox.attachment_mut(slot))
         else {

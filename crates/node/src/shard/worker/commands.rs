@@ -40,8 +40,8 @@ impl Worker {
                 fx.observers.unrouted.extend(ticket.zip(Some(routed)));
             }
             ShardCommand::SetCatalog(catalog, readers) => {
-                shard.set_catalog(catalog);
                 fx.stream_readers = Some(readers);
+                shard.set_catalog(catalog, now, fx);
             }
             ShardCommand::StreamRead(batch) => shard.on_stream_read(*batch, fx),
             ShardCommand::RecheckAcl => self.recheck_acl(now),
