@@ -165,6 +165,29 @@ fn an_answer_reaches_its_requester_behind_a_prefix_and_a_shared_one() {
 }
 
 #[test]
+fn an_answer_reaches_its_requester_behind_a_mountpoint() {
+    let mut node = new_node();
+    let _broker = mosquitto(&node, "");
+    node.start();
+    let settings = "proto_ver = mqttv5; forwards = up/#; forward_mountpoint = plant/; subscription.1.topic = down/#; receive_mountpoint = cloud/";
+    reload(&node, &lines("b", node.port(6), settings));
+    let mut sides = [node.connect("here").open(), far(&node, "there").open()];
+    // The topics as they are sent, and as they arrive.
+    let (up, down) = (["up", "plant/up"], ["down", "cloud/down"]);
+    for (asks, answers, request, reply) in [(0, 1, up, down), (1, 0, down, up)] {
+        let (request, reply) = (request.map(|it| format!("{it}/request")), reply.map(|it| format!("{it}/reply")));
+        sides[asks].subscribe(&reply[1], 1);
+        sides[answers].subscribe(&request[1], 1);
+        for (named, seen) in [(&reply[0], &reply[0]), (&reply[1], &reply[0])] {
+            sides[asks].publish_with(&request[0], "?", 1, false, vec![(prop::RESPONSE_TOPIC, prop::text(named))]);
+            assert_eq!(next(&mut sides[answers]).prop(prop::RESPONSE_TOPIC), Some(&prop::text(seen)[..]));
+        }
+        sides[answers].publish(&reply[0], "!", 1);
+        assert_eq!(next(&mut sides[asks]).line(), format!("{} !", reply[1]));
+    }
+}
+
+#[test]
 fn a_cluster_makes_no_loop_with_one_bridge_shared_bridges_or_a_rule() {
     let (mut first, mut second) = (new_node(), new_node());
     let (_broker, port) = (mosquitto(&first, ""), first.port(6));

@@ -16,7 +16,6 @@ mod instance;
 mod link;
 pub(crate) mod receiver;
 mod retained;
-mod round_trip;
 mod setup;
 mod shared;
 mod status;

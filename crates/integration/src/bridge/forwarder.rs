@@ -69,7 +69,7 @@ impl RecordBuilder {
             broker: setup.broker,
             mountpoint: setup.forward_mountpoint.clone(),
             topics: setup.outgoing_topics.clone(),
-            incoming_topics: setup.incoming_topics.clone(),
+            incoming_topics: setup.all_incoming(),
             qos_min: if setup.queue.storage.is_durable() { QoS::AtLeastOnce } else { QoS::AtMostOnce },
         }
     }

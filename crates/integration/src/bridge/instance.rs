@@ -184,7 +184,9 @@ impl Bridge {
             }
             (BridgeChange::AddForward(_) | BridgeChange::DeleteForward(_), _) => self.replace_forwarder().await,
             (BridgeChange::AddSubscription(_) | BridgeChange::DeleteSubscription(_), Some(Link::Own(link))) => {
-                link.subscribe(&self.setup.subscriptions)
+                link.subscribe(&self.setup.subscriptions);
+                // The subscriptions decide which Response Topics it maps.
+                self.replace_forwarder().await;
             }
             _ => {}
         }

@@ -16,7 +16,6 @@ use tokio::time::timeout;
 use super::greeting::{LocalState, greet_each_connection};
 use super::receiver::BridgeReceiver;
 use super::retained::RestoringSink;
-use super::round_trip::OutgoingTopics;
 use super::setup::{BridgeSetup, DOWN};
 use super::status::{BridgeChange, BridgeState, Counters};
 use crate::delivery::Delivery;
@@ -85,9 +84,9 @@ impl BridgeConnection {
             )
             .with_own_echoes(own_echoes.clone())
             .with_version(setup.options.version)
-            .with_topics(setup.incoming_topics.clone(), setup.outgoing_topics.clone()),
+            .with_topics(setup.incoming_topics.clone()),
         );
-        receiver.set_outgoing(OutgoingTopics::new(setup));
+        receiver.set_outgoing(setup.all_outgoing());
         let client = Arc::new(Client::new(setup.server.clone(), setup.options.clone(), Some(receiver.clone())));
         let sink = Arc::new(MqttSink {
             clients: vec![client.clone()],
@@ -118,7 +117,7 @@ impl BridgeConnection {
     }
 
     pub fn update_forwards(&self, setup: &BridgeSetup) {
-        self.receiver.set_outgoing(OutgoingTopics::new(setup));
+        self.receiver.set_outgoing(setup.all_outgoing());
     }
 
     pub fn state(&self) -> (BridgeState, Option<String>) {

@@ -14,7 +14,6 @@ use node::{Node, Publisher};
 use parking_lot::Mutex;
 use serde_json::json;
 
-use super::round_trip::OutgoingTopics;
 use super::status::Counters;
 use super::topics::TopicMap;
 use crate::delivery::BoxFuture;
@@ -35,8 +34,7 @@ pub(crate) struct BridgeReceiver {
     broker: u64,
     mountpoint: Mountpoint,
     topics: TopicMap,
-    outgoing_topics: TopicMap,
-    outgoing: Mutex<Option<OutgoingTopics>>,
+    outgoing: Mutex<TopicMap>,
     node: Arc<Node>,
     publisher: Publisher,
     counters: Arc<Counters>,
@@ -60,7 +58,6 @@ impl BridgeReceiver {
             broker,
             mountpoint: mountpoint.clone(),
             topics: TopicMap::default(),
-            outgoing_topics: TopicMap::default(),
             outgoing: Mutex::default(),
             node: node.clone(),
             publisher: node.publisher(),
@@ -80,12 +77,12 @@ impl BridgeReceiver {
         self
     }
 
-    pub(super) fn with_topics(self, topics: TopicMap, outgoing_topics: TopicMap) -> BridgeReceiver {
-        BridgeReceiver { topics, outgoing_topics, ..self }
+    pub(super) fn with_topics(self, topics: TopicMap) -> BridgeReceiver {
+        BridgeReceiver { topics, ..self }
     }
 
-    pub(super) fn set_outgoing(&self, outgoing: OutgoingTopics) {
-        *self.outgoing.lock() = Some(outgoing);
+    pub(super) fn set_outgoing(&self, outgoing: TopicMap) {
+        *self.outgoing.lock() = outgoing;
     }
 
     /// Sets the filters through which sent messages may come back. Peers use them after the next announcement.
@@ -174,9 +171,7 @@ impl BridgeReceiver {
 
     /// Returns the local message of an echo that completes a round trip, and counts any other echo.
     fn keep_round_trip(&self, echo: &MessageRef<'_>) -> Option<Message> {
-        let is_kept = |local: &Message| {
-            self.outgoing.lock().as_ref().is_some_and(|it| it.is_round_trip(echo.topic, local.view().topic))
-        };
+        let is_kept = |local: &Message| self.outgoing.lock().is_round_trip(echo.topic, local.view().topic);
         let kept = self.add_mountpoint_and_origin(echo).ok().filter(is_kept);
         self.counters.looped.fetch_add(kept.is_none().into(), Ordering::Relaxed);
         kept.map(|local| mark::as_returned(&local.view()))
@@ -197,7 +192,7 @@ impl BridgeReceiver {
         };
         let publisher = mark::marked_publisher(self.broker, &self.name, message.topic);
         let mut buffer = Vec::new();
-        let properties = self.outgoing_topics.request_properties(message, topic, &mut buffer);
+        let properties = self.outgoing.lock().request_properties(message, topic, &mut buffer);
         Ok(MessageRef { topic, properties, publisher: publisher.as_bytes(), ..*message }.to_message())
     }
 }

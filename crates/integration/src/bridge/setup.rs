@@ -143,6 +143,15 @@ impl BridgeSetup {
         setup
     }
 
+    /// All topics that the bridge sends, with their prefixes.
+    pub(super) fn all_outgoing(&self) -> TopicMap {
+        self.outgoing_topics.and_mounted(self.forwards.iter(), &self.forward_mountpoint)
+    }
+
+    pub(super) fn all_incoming(&self) -> TopicMap {
+        self.incoming_topics.and_mounted(self.subscriptions.keys(), &self.receive_mountpoint)
+    }
+
     /// True if both come from the same settings and TLS files. Commands may have changed their topics since.
     pub(super) fn has_same_origin(&self, other: &BridgeSetup) -> bool {
         self.origin == other.origin

@@ -5,10 +5,13 @@ use std::sync::Arc;
 use mqtt::topic::{ParsedFilter, matches, valid_name};
 use mqtt::{MessageRef, Properties, Property, QoS, tenant};
 
+use crate::sinks::mqtt::target::Mountpoint;
+
 /// The entries of one direction, in the order of their precedence.
 #[derive(Clone, Default)]
 pub(super) struct TopicMap(Arc<[Entry]>);
 
+#[derive(Clone)]
 struct Entry {
     /// The subscription on the side where the messages come from, with its prefix.
     subscription: String,
@@ -43,15 +46,40 @@ impl TopicMap {
         Ok([outgoing, incoming].map(|list| TopicMap(list.into())))
     }
 
+    /// Returns all that crosses in one direction: these entries, and then the other subscriptions with their mount point.
+    pub fn and_mounted<'a>(
+        &self,
+        subscriptions: impl Iterator<Item = &'a String>,
+        mountpoint: &Mountpoint,
+    ) -> TopicMap {
+        let mounted = subscriptions.filter_map(|subscription| {
+            let (filter, added) = (ParsedFilter::parse(subscription, None)?.filter().to_owned(), mountpoint.mount("")?);
+            Some(Entry {
+                subscription: subscription.clone(),
+                filter,
+                qos: QoS::ExactlyOnce,
+                removed: String::new(),
+                added,
+            })
+        });
+        TopicMap(self.0.iter().cloned().chain(mounted).collect())
+    }
+
+    /// True if a message that goes out by this map gets the topic `remote`, and one of the topic `local` would not go out again.
+    /// Such a *round trip* is no loop (ADR 0131).
+    pub fn is_round_trip(&self, remote: &str, local: &str) -> bool {
+        self.map(local).is_none() && self.source_of(remote).is_some()
+    }
+
     pub fn filters(&self) -> impl Iterator<Item = (&str, QoS)> {
         self.0.iter().map(|entry| (entry.subscription.as_str(), entry.qos))
     }
 
-    /// Returns a topic that an entry maps to this one.
-    pub fn source_of(&self, mapped: &str) -> Option<String> {
-        self.0.iter().find_map(|entry| {
-            Some([&entry.removed, mapped.strip_prefix(&entry.added)?].concat()).filter(|it| matches(&entry.filter, it))
-        })
+    /// Returns a topic that is mapped to this one.
+    fn source_of(&self, mapped: &str) -> Option<String> {
+        let mut sources =
+            self.0.iter().filter_map(|entry| Some([&entry.removed, mapped.strip_prefix(&entry.added)?].concat()));
+        sources.find(|source| self.map(source).is_some_and(|(topic, _)| topic.as_deref() == Some(mapped)))
     }
 
     /// Returns the properties of a message that crosses in the opposite direction, and gets the topic `crossed`. Its Response
@@ -129,6 +157,15 @@ mod tests {
         assert_eq!(back.filters().next().unwrap().0, "$share/plant/site/7/#");
         assert_eq!(back.map("site/7/valve").unwrap().0.unwrap(), "orders/valve");
         assert_eq!(out.map("orders/valve").unwrap().0.unwrap(), "site/7/valve");
+    }
+
+    #[test]
+    fn a_mountpoint_has_only_the_topics_that_no_entry_takes() {
+        let [out, _] = maps(&[("#", 1, "l/", "r/")]).unwrap();
+        let forwards = ["l/#", "$share/g/replies/#"].map(str::to_owned);
+        let all = out.and_mounted(forwards.iter(), &Mountpoint::new("plant", "").unwrap());
+        let sources = ["r/a", "plant/replies/1", "plant/l/a", "plant/other", "replies/1"].map(|it| all.source_of(it));
+        assert_eq!(sources, [Some("l/a".into()), Some("replies/1".into()), None, None, None]);
     }
 
     #[test]

@@ -72,11 +72,6 @@ impl Mountpoint {
         Ok(Mountpoint(prefix))
     }
 
-    /// The inverse of [`Mountpoint::mount`].
-    pub fn unmount<'a>(&self, topic: &'a str) -> Option<&'a str> {
-        topic.strip_prefix(&self.0)
-    }
-
     /// Prepends the mount point to a topic. Returns `None` if the result is too long for a topic.
     pub fn mount(&self, topic: &str) -> Option<String> {
         Some([&self.0, topic].concat()).filter(|topic| topic.len() <= usize::from(u16::MAX))
