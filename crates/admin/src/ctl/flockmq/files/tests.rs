@@ -215,12 +215,14 @@ fn an_entry_in_two_files_is_refused_with_both_places() {
 fn all_spellings_of_flags_numbers_and_null_are_read() {
     let text = "settings: {allow_anonymous: False, zone.external.max_inflight: 64.0, auth.jwt.secret: True}\n\
         tenants: [{name: a, limits: {max_connections: 5000.0}}]\n\
+        streams: [{name: s, filter: t, max_bytes: 5000000.0}]\n\
         users: [{username: “a” or b, clientid: null, tenant: null}]\n\
         resources: [{id: r, type: backend_pgsql, config: {server: s, database: d, username: u, password: True, ssl: False, pool_size: 4.0}}]";
     let manifest = read(text).unwrap();
     let settings = json!({"allow_anonymous": "false", "zone.external.max_inflight": "64", "auth.jwt.secret": "True"});
     assert_eq!((&manifest["settings"], &manifest["users"]), (&settings, &json!([{"username": "“a” or b"}])));
     assert_eq!(manifest["tenants"][0]["limits"], json!({"max_connections": 5000}));
+    assert_eq!(manifest["streams"][0]["max_bytes"], "5000000");
     let config = &manifest["resources"][0]["config"];
     assert_eq!([&config["password"], &config["ssl"], &config["pool_size"]], [&json!("True"), &json!(false), &json!(4)]);
 }

@@ -410,6 +410,7 @@ fn read_scalar(name: &str, kind: &str, text: &str, schema: &Value) -> Result<Val
             number().filter(|qos| *qos <= 2).map(Value::from).ok_or_else(|| must_be("0, 1 or 2"))
         }
         "integer" => number().map(Value::from).ok_or_else(|| must_be("a whole number")),
+        _ if let Some(bytes) = number().filter(|_| name.contains("byte")) => Ok(bytes.to_string().into()),
         _ => match choices(schema) {
             choices if choices.is_empty() || choices.contains(&text) => Ok(text.into()),
             choices => Err(must_be(&format!("one of {}", choices.join(", ")))),
