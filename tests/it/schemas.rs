@@ -1,4 +1,4 @@
-//! Schemas of payloads, and the certificates of Sparkplug.
+//! Schemas of payloads, and the births of Sparkplug.
 
 use std::fs;
 
@@ -15,8 +15,10 @@ const READING: &str =
 const CREATE: &str = "schemas create reading --protobuf protos/reading.proto --message Reading --topic dev/+/data";
 const WARM: &str = "\x08\x15\x10\x01";
 const WARM_JSON: &str = r#"{"unit":"KELVIN","temp":21}"#;
+const WARM_SHOWN: &str = r#"{"temp":21,"unit":"KELVIN"}"#;
 const BAD_TOPIC: u8 = 0x90;
 const CERTIFICATE: &str = "$sparkplug/certificates/spBv1.0/g/NBIRTH/n";
+const ALL_DATA: &str = r#""spBv1.0/+/NDATA/+""#;
 /// One metric with the alias 1 and the value 7.
 const DATA: &str = "\x12\x04\x10\x01\x50\x07";
 
@@ -90,10 +92,15 @@ fn a_mistake_has_its_cause_and_changes_nothing() {
         ("units/unit", "/etc/passwd", "reading.proto:2:"),
         ("units/unit", "../protos/units/unit", "reading.proto:2:"),
         ("Reading", "Other", "there is no message Reading; there are: Other"),
-        ("message", &format!("//{}\nmessage", "x".repeat(300_000)), "256 kB"),
+        ("message", &format!("//{}\nmessage", "x".repeat(1 << 20)), "1 MB in all"),
     ] {
         fs::write(node.root.join("protos/reading.proto"), READING.replace(right, wrong)).unwrap();
         ctl(node, CREATE).has(cause).fails();
+    }
+    let comments = "// A line of a long comment.\n".repeat(15_000);
+    fs::write(node.root.join("protos/reading.proto"), format!("{comments}{READING}")).unwrap();
+    for line in [CREATE, "schemas delete reading"] {
+        ctl(node, line).ok();
     }
     ctl(node, "schemas create a --protobuf missing.proto").has("missing.proto").fails();
     ctl(node, "schemas create a --cbor --topic a/#/b").has("topic filter").fails();
@@ -118,7 +125,7 @@ fn the_views_show_json_by_the_topic() {
     }
     until("all are retained", || retained(node, "other").is_object());
     let shown = ["dev/1/data", "dev/2/data", "cbor/1", "other"].map(|topic| retained(node, topic)["json"].take());
-    assert_eq!(shown, [json!(WARM_JSON), Value::Null, json!("23"), Value::Null]);
+    assert_eq!(shown, [json!(WARM_SHOWN), Value::Null, json!("23"), Value::Null]);
     assert!(retained(node, "dev/2/data")["json_error"].as_str().unwrap().contains("the field temp"));
 
     let mut worker = node.connect("worker").expiry(600).prop(prop::RECEIVE_MAX, prop::u16(1)).open();
@@ -128,8 +135,8 @@ fn the_views_show_json_by_the_topic() {
     drop(worker);
     until("the job is a dead letter", || node.json(&["queues", "list"])[0]["dead_letters"] == 1);
     for line in ["queues show away", "streams read all", "queues dead-letters jobs"] {
-        ctl(node, line).has(WARM_JSON).ok();
-        node.flockmq(&Vec::from_iter(line.split(' '))).has(WARM_JSON).ok();
+        ctl(node, line).has(WARM_SHOWN).ok();
+        node.flockmq(&Vec::from_iter(line.split(' '))).has(WARM_SHOWN).ok();
     }
     ctl(node, "streams read all dev/2/#").has("(does not decode: ").has("the field temp").ok();
 }
@@ -146,7 +153,7 @@ fn the_schema_of_a_tenant_is_its_own_and_goes_with_it() {
     let [acme, bolt] =
         ["acme", "bolt"].map(|tenant| add_api_key(node, tenant, &format!("key-{tenant}"), "administrator"));
     let ask = |key: &str, request: &str, body: &str| send(node, API, key, request, body).json();
-    for (tenant, key, json) in [("acme", &acme, json!(WARM_JSON)), ("bolt", &bolt, Value::Null)] {
+    for (tenant, key, json) in [("acme", &acme, json!(WARM_SHOWN)), ("bolt", &bolt, Value::Null)] {
         device(node, tenant, "meter").open().retain("dev/1/data", WARM);
         let message = || ask(key, "GET /api/v4/retainer/messages/dev%2F1%2Fdata", "")["data"].take();
         until("it is retained", || message().is_object());
@@ -230,12 +237,52 @@ fn the_latest_birth_names_the_aliases_and_no_client_forges_one() {
     assert_eq!(result_of(&mut listening(&nodes[0], "edge"), &[data]), "z");
 }
 
+/// Makes a rule that publishes the name of the first metric, or `none`.
+fn add_rule_for_names(node: &Node, from: &str) {
+    add_rule(node, &format!("SELECT spb_metrics(payload) AS m, coalesce(m[1].name, 'none') AS v FROM {from}"));
+}
+
+fn counter(node: &Node, name: &str) -> Value {
+    platform(node, "GET /api/v4/metrics", "")["data"][0]["metrics"][name].take()
+}
+
 #[test]
-fn a_birth_that_is_not_recorded_ends_the_one_before() {
+fn births_need_no_module_and_no_client_sees_their_records() {
+    let mut nodes = cluster(2);
+    add_rule_for_names(&nodes[0], &format!(r#"{ALL_DATA}, "site/+/+/+/+/+/spBv1.0/+/NDATA/+""#));
+    let (mut edge, data) = (listening(&nodes[0], "edge"), ("spBv1.0/g/NDATA/n", DATA));
+    edge.retain(CERTIFICATE, &birth('f'));
+    assert_eq!(result_of(&mut edge, &[data]), "none");
+    ctl(&nodes[0], "modules load emqx_mod_sparkplug").ok();
+    assert_eq!(result_of(&mut edge, &[data]), "none", "the message of a client is no certificate");
+    ctl(&nodes[0], "modules unload emqx_mod_sparkplug").ok();
+
+    let mounted = "site/1/2/3/4/5/spBv1.0/g/";
+    let [mounted_birth, mounted_data] = ["NBIRTH/n", "NDATA/n"].map(|it| format!("{mounted}{it}"));
+    assert_eq!(result_of(&mut edge, &[(&mounted_birth, &birth('m')), (&mounted_data, DATA)]), "m");
+    for letter in 'a'..='y' {
+        assert_eq!(result_of(&mut edge, &[("spBv1.0/g/NBIRTH/n", &birth(letter)), data]), letter.to_string());
+    }
+    assert!(!nodes[0].retained().iter().any(|topic| topic.contains("spBv1.0")));
+    await_rule(&nodes[1]);
+    let mut far = listening(&nodes[1], "far");
+    until("the other node has it", || result_of(&mut far, &[data]) == "y");
+
+    nodes[1].stop();
+    edge.publish("spBv1.0/g/NBIRTH/n", &birth('z'), 1);
+    nodes[0].kill();
+    nodes[0].start();
+    let mut edge = listening(&nodes[0], "edge");
+    assert_eq!([data, (&mounted_data, DATA)].map(|it| result_of(&mut edge, &[it])), ["z", "m"]);
+}
+
+#[test]
+fn only_a_birth_ends_the_one_before_and_values_without_a_name_are_counted() {
     let node = &cluster(1)[0];
     ctl(node, "modules load emqx_mod_sparkplug").ok();
-    add_rule(node, r#"SELECT spb_metrics(payload) AS m, coalesce(m[1].name, 'none') AS v FROM "spBv1.0/+/NDATA/+""#);
-    let (mut edge, data) = (listening(node, "edge"), ("spBv1.0/g/NDATA/n", DATA));
+    add_rule_for_names(node, ALL_DATA);
+    let timed = format!("\x08\x01{DATA}");
+    let (mut edge, data) = (listening(node, "edge"), ("spBv1.0/g/NDATA/n", &*timed));
     for (ends, resumes) in [
         ("conf set retainer.max_payload_size 5", "conf unset retainer.max_payload_size"),
         ("plugins unload emqx_retainer", "plugins load emqx_retainer"),
@@ -243,11 +290,62 @@ fn a_birth_that_is_not_recorded_ends_the_one_before() {
     ] {
         assert_eq!(result_of(&mut edge, &[("spBv1.0/g/NBIRTH/n", &birth('a')), data]), "a");
         ctl(node, ends).ok();
-        assert_eq!(result_of(&mut edge, &[("spBv1.0/g/NBIRTH/n", &birth('b')), data]), "none", "{ends}");
+        assert_eq!(result_of(&mut edge, &[("spBv1.0/g/NBIRTH/n", &birth('b')), data]), "b", "{ends}");
         ctl(node, resumes).ok();
-        assert_eq!(result_of(&mut edge, &[data]), "none", "{resumes}");
+        assert_eq!(result_of(&mut edge, &[data]), "b", "{resumes}");
+        until("the earlier certificate is gone", || retained(node, CERTIFICATE).is_null());
     }
-    node.logs("metrics of Sparkplug have no name or no value");
+    assert_eq!(counter(node, "payload.unknown_values"), 0);
+    assert_eq!(result_of(&mut edge, &[("spBv1.0/g/NDATA/n", DATA)]), "b", "it has no time");
+    for damaged_or_empty in ["\x12\x07", ""] {
+        assert_eq!(result_of(&mut edge, &[("spBv1.0/g/NBIRTH/n", &birth('a')), data]), "a");
+        assert_eq!(result_of(&mut edge, &[("spBv1.0/g/NBIRTH/n", damaged_or_empty), data]), "none");
+    }
+    assert_eq!(["payload.unknown_values", "payload.unrecorded_births"].map(|name| counter(node, name)), [3, 1]);
+    node.logs("a birth of Sparkplug is not recorded");
+}
+
+#[test]
+fn the_births_of_a_tenant_have_a_limit_and_go_with_it() {
+    let node = &cluster(1)[0];
+    add_rule_for_names(node, ALL_DATA);
+    let join = || {
+        add_tenant(node, "acme");
+        add_user(node, "acme", "edge");
+        device(node, "edge", "edge").open()
+    };
+    let (mut edge, mut other) = (join(), listening(node, "other"));
+    let name_at = |edge: &mut Client, name: &str| {
+        edge.retain(&format!("spBv1.0/g/NDATA/{name}"), DATA);
+        let path = format!("GET /api/v4/retainer/messages/spBv1.0%2Fg%2FNDATA%2F{name}?tenant=acme");
+        platform(node, &path, "")["data"]["json"].as_str().unwrap().contains("name")
+    };
+    let large = birth('a').repeat(100_000);
+    (0..20).for_each(|at| edge.publish(&format!("spBv1.0/g/NBIRTH/{at}"), &large, 1));
+    assert_eq!([name_at(&mut edge, "0"), name_at(&mut edge, "19")], [true, false]);
+    assert!(counter(node, "payload.unrecorded_births").as_u64() > Some(0));
+    other.publish("spBv1.0/g/NBIRTH/n", &birth('o'), 1);
+    assert_eq!(result_of(&mut other, &[("spBv1.0/g/NDATA/n", DATA)]), "o");
+
+    ctl(node, "tenants delete acme --yes").ok();
+    until("the name is free", || node.json(&["tenants", "list"]) == json!([]));
+    assert!(!name_at(&mut join(), "0"));
+}
+
+#[test]
+fn a_certificate_that_is_later_than_the_record_names_the_aliases() {
+    let node = &cluster(1)[0];
+    ctl(node, "modules load emqx_mod_sparkplug").ok();
+    add_rule_for_names(node, ALL_DATA);
+    let (mut edge, data) = (listening(node, "edge"), ("spBv1.0/g/NDATA/n", DATA));
+    assert_eq!(result_of(&mut edge, &[("spBv1.0/g/NBIRTH/n", &birth('a')), data]), "a");
+    // A node of 0.6 writes only the certificate.
+    let certificate = json!({"topic": CERTIFICATE, "payload": birth('b'), "retain": true}).to_string();
+    until("it counts", || {
+        platform(node, "POST /api/v4/mqtt/publish", &certificate);
+        result_of(&mut edge, &[data]) == "b"
+    });
+    assert_eq!(result_of(&mut edge, &[("spBv1.0/g/NBIRTH/n", &birth('c')), data]), "c");
 }
 
 #[test]
@@ -265,9 +363,15 @@ fn a_birth_does_not_expire_and_names_no_older_message() {
     edge.publish("spBv1.0/g/NDATA/n", DATA, 1);
     edge.retain("expires", "soon");
     until("it has expired", || !node.retained().iter().any(|topic| topic == "expires"));
-    ctl(node, "streams read data").has(r#""value":7,"name":"a""#).ok();
+    assert!(retained(node, CERTIFICATE).is_object());
+    edge.publish("spBv1.0/g/NBIRTH/n", &birth('a'), 1);
+    ctl(node, "streams read data").has(r#"{"name":"a","alias":1,"datatype":3,"int_value":7,"value":7}"#).ok();
+    // These two mostly come in one millisecond.
+    edge.send_publish("spBv1.0/g/NDATA/n", DATA.as_bytes(), 0, false, vec![]);
     edge.publish("spBv1.0/g/NBIRTH/n", &birth('b'), 1);
-    ctl(node, "streams read data").has(r#"{"metrics":[{"int_value":7,"alias":1}]}"#).ok();
+    until("the stream has both", || {
+        ctl(node, "streams read data").out.matches(r#"[{"alias":1,"int_value":7}]"#).count() == 2
+    });
 }
 
 #[test]
@@ -278,10 +382,9 @@ fn a_certificate_stays_in_its_tenant_and_needs_the_module() {
     let mut edge = device(node, "edge", "edge").open();
     edge.publish("spBv1.0/g/NBIRTH/early", &birth('a'), 1);
     edge.retain("$sparkplug/certificates/old", "as before");
-    node.ctl(&["rules", "create", "SELECT spb_decode(payload) FROM \"t\"", "[]"]).has("aliases get no names").ok();
-    ctl(node, "modules load emqx_mod_sparkplug").ok();
     let quiet = node.ctl(&["rules", "create", "SELECT spb_decode(payload) AS p FROM \"t\"", "[]"]);
     assert_eq!((quiet.code, &*quiet.err), (0, ""));
+    ctl(node, "modules load emqx_mod_sparkplug").ok();
     edge.publish("spBv1.0/g/NBIRTH/n", &birth('a'), 1);
     assert_eq!(edge.publish_with(CERTIFICATE, "x", 1, true, vec![]), BAD_TOPIC);
     assert_eq!(edge.subscribe("$sparkplug/certificates/spBv1.0/#", 1).message().topic, CERTIFICATE);

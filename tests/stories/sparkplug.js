@@ -1,24 +1,42 @@
-// An edge node of Eclipse Tahu. It sends its births once, and then data by aliases until it is ended.
-// Usage: sparkplug.js HOST
+// An edge node of Eclipse Tahu. It sends data by aliases until it is ended, and before that the births that its round names.
+// Usage: sparkplug.js HOST ROUND [births|renumbered]
+const { Payload } = require('sparkplug-payload/lib/sparkplugPayloadProto').org.eclipse.tahu.protobuf;
+const [, , host, round, births] = process.argv;
 const client = require('sparkplug-client').newClient({
-  serverUrl: `tcp://${process.argv[2]}:1883`, username: 'edge', password: '', groupId: 'plant', edgeNode: 'line1', clientId: 'line1',
+  serverUrl: `tcp://${host}:1883`, username: 'edge', password: '', groupId: 'plant', edgeNode: 'line1', clientId: 'line1',
 });
+const motor = (celsius) => ({ templateRef: 'Motor', isDefinition: false, metrics: [{ name: 'Celsius', type: 'Int32', value: celsius }] });
 const METRICS = [
-  { name: 'Oven/Celsius', alias: 1, type: 'Float', value: 21.37 },
-  { name: 'Oven/Offset', alias: 2, type: 'Int16', value: -7 },
-  { name: 'Oven/Open', alias: 3, type: 'Boolean', value: true },
-];
+  { name: 'Oven/Celsius', type: 'Float', value: 21.37 },
+  { name: 'Oven/Offset', type: 'Int16', value: -7 },
+  { name: 'Oven/Open', type: 'Boolean', value: true },
+  { name: 'Fan', type: 'Template', value: motor(-40) },
+].map((metric, at, all) => ({ ...metric, alias: births === 'renumbered' ? all.length - at : 1 + at }));
 const payload = (metrics) => ({ timestamp: Date.now(), metrics });
 
+// As the standard advises and Tahu's Java client does, data repeats no datatype. This library has no option for that.
+function withoutDatatypes(metrics) {
+  for (const metric of metrics) {
+    delete metric.datatype;
+    withoutDatatypes(metric.templateValue?.metrics ?? []);
+  }
+}
+const encode = client.encodePayload.bind(client);
+const encodeData = (object) => {
+  const message = Payload.decode(encode(object));
+  withoutDatatypes(message.metrics);
+  return Payload.encode(message).finish();
+};
+
 client.once('birth', () => {
-  // With a second argument it leaves out the births, as if it had sent them before.
-  const [, , , round] = process.argv;
-  if (!round) {
-    client.publishNodeBirth(payload([{ name: 'Round', alias: 9, type: 'String', value: '' }]));
+  if (births) {
+    const definition = { name: 'Motor', type: 'Template', value: { isDefinition: true, metrics: motor(0).metrics } };
+    client.publishNodeBirth(payload([definition, { name: 'Round', alias: 9, type: 'String', value: '' }]));
     client.publishDeviceBirth('oven', payload([...METRICS]));
   }
+  client.encodePayload = encodeData;
   setInterval(() => {
     client.publishDeviceData('oven', payload(METRICS.map(({ name, ...unnamed }) => unnamed)));
-    client.publishNodeData(payload([{ alias: 9, type: 'String', value: round ?? 'first' }]));
+    client.publishNodeData(payload([{ alias: 9, type: 'String', value: round }]));
   }, 50);
 });

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Test: the aliases of a real Sparkplug client arrive in PostgreSQL as names, also after its node is killed, and then all nodes.
+# Test: the metrics of a real Sparkplug client reach PostgreSQL with names and signs, also after crashes and a new birth.
 # Takes: 30 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
@@ -20,14 +20,14 @@ flockmq() { ctl s1 "$@"; }
 eval "$(example sh | sed "s/db.example.com:5432/$(sink_address)/")"
 
 has_rows() { (($(sql "SELECT count(*) FROM metrics WHERE value = '$1'") >= 20)); }
-# edge HOST [ROUND] : sends data until it has arrived. Only the first round has births.
+# edge HOST ROUND [BIRTHS] : sends data until it has arrived.
 edge() {
 	$NET exec cli "$(type -P node)" tests/stories/sparkplug.js "$1.emqx.io" "${@:2}" &
 	local pid=$!
-	eventually has_rows "${2:-first}"
+	eventually has_rows "$2"
 	kill $pid
 }
-edge s1
+edge s1 first births
 
 step "its node is killed"
 kill_nodes s1
@@ -38,6 +38,10 @@ kill_nodes s2 s3
 start_nodes s1 s2 s3
 await_health
 edge s1 third
-prints "Oven/Celsius=21.37 Oven/Offset=-7 Oven/Open=true Round= Round=first Round=second Round=third" \
-	sql "SELECT string_agg(DISTINCT concat(name, '=', value), ' ') FROM metrics WHERE name <> 'bdSeq'"
+
+step "a new birth has other aliases"
+edge s3 fourth renumbered
+prints "Fan/Celsius=-40 Oven/Celsius=21.37 Oven/Offset=-7 Oven/Open=true Round= Round=first Round=fourth Round=second Round=third" \
+	sql "SELECT string_agg(DISTINCT concat(name, '=', value), ' ') FROM metrics WHERE name IS DISTINCT FROM 'bdSeq'"
+prints 0 sql "SELECT count(*) FROM metrics WHERE time IS NULL"
 expect_no_crash

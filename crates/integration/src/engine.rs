@@ -202,8 +202,7 @@ impl Engine {
             running.resources.get(id).map(|it| (it.definition.clone(), it.health.sink.clone()))
         };
         let previewer = Previewer { environment: self.environment(), resource: &resource };
-        let mut host =
-            EventHost { node: self.node.name(), client_id: "", memories: &mut RuleStores::new(&self.memories.schemas) };
+        let mut host = EventHost { node: self.node.name(), client_id: "", memories: &mut self.memories.for_trial() };
         statement.test_with(ctx, &mut host, |columns, results| previewer.preview_rule(rule, columns, results))
     }
 

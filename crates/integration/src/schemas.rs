@@ -1,24 +1,26 @@
 //! The compiled schemas of the cluster, and the aliases of Sparkplug's births, for rules and for the views of operators.
 
+mod births;
 mod certifier;
+mod recorder;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use arc_swap::{ArcSwap, Guard};
-pub use certifier::{Certifier, delete_certificates, records_births};
-use mqtt::{Epoch, Message};
+pub use births::BIRTHS;
+use births::Births;
+pub use certifier::{Certifier, delete_certificates, keeps_certificates};
+use mqtt::Epoch;
 use node::{Node, RecordKind, RecordMap};
 use parking_lot::Mutex;
+use recorder::Recorder;
 use rules::Aliases;
 use schemas::{Definition, Registry, Schema};
 
 /// The id of a record is the qualified name, and its value a [`Definition`] as JSON.
 pub const SCHEMAS: RecordKind = RecordKind("schemas1");
-/// The cache of decoded births is emptied at this size. Each counts with its payload, its aliases and a fixed amount.
-const BIRTHS_BYTES_MAX: usize = 32 << 20;
-const BIRTH_BYTES: usize = 512;
 /// A larger payload is not decoded for a view.
 pub const VIEW_BYTES_MAX: usize = 1 << 20;
 
@@ -27,23 +29,24 @@ pub struct Schemas {
     registry: ArcSwap<Registry>,
     /// The records that `registry` has. Locked during a compilation.
     compiled: Mutex<RecordMap>,
-    births: Mutex<Births>,
-    unknown_metrics: AtomicU64,
-}
-
-#[derive(Default)]
-struct Births {
-    /// By the topic of the certificate.
-    known: HashMap<String, (Message, Arc<Aliases>)>,
-    bytes: usize,
+    births: Arc<Births>,
+    unknown_values: AtomicU64,
+    unrecorded_births: AtomicU64,
 }
 
 impl Schemas {
-    /// Has the stored schemas when it returns, and follows their changes.
+    /// Has the stored schemas when it returns, and follows their changes. It records births from then on.
     pub(crate) fn start(node: &Arc<Node>) -> Arc<Schemas> {
-        let (changed, (registry, compiled, births, unknown_metrics)) =
-            (node.watch_records(&[SCHEMAS]), Default::default());
-        let schemas = Arc::new(Schemas { node: Arc::downgrade(node), registry, compiled, births, unknown_metrics });
+        let changed = node.watch_records(&[SCHEMAS]);
+        let schemas = Arc::new(Schemas {
+            node: Arc::downgrade(node),
+            registry: ArcSwap::default(),
+            compiled: Mutex::default(),
+            births: Births::start(node),
+            unknown_values: AtomicU64::new(0),
+            unrecorded_births: AtomicU64::new(0),
+        });
+        node.add_observer(Recorder::new(&schemas)).detach();
         schemas.compile_changes();
         let own = schemas.clone();
         platform::task::spawn_local(async move {
@@ -87,40 +90,31 @@ impl Schemas {
         self.registry.load()
     }
 
-    /// The aliases of the birth that is retained at this topic. A birth does not hold for a message that was `received` before it.
+    /// The aliases of the birth whose certificate has this topic. They do not hold for a message that was `received` before it.
     pub(crate) fn aliases(&self, certificate: &str, received: Option<Epoch>) -> Option<Arc<Aliases>> {
-        let node = self.node.upgrade().filter(|node| records_births(&node.settings()))?;
-        let (birth, _) = node.retained().find(certificate)?;
-        if received.is_some_and(|at| at.0 < birth.view().created.0) {
-            return None;
-        }
-        // The cache holds the message, so no other one has its address.
-        let is_current = |(known, _): &&(Message, _)| std::ptr::eq(known.as_bytes(), birth.as_bytes());
-        if let Some((_, aliases)) = self.births.lock().known.get(certificate).filter(is_current) {
-            return Some(aliases.clone());
-        }
-        let decoded = Aliases::of_birth(birth.view().payload)
-            .inspect_err(|why| tracing::warn!(certificate, %why, "a birth of Sparkplug does not decode"));
-        let (aliases, mut births) = (Arc::new(decoded.unwrap_or_default()), self.births.lock());
-        if births.bytes > BIRTHS_BYTES_MAX {
-            *births = Births::default();
-        }
-        births.bytes += BIRTH_BYTES + birth.as_bytes().len() + aliases.bytes();
-        births.known.insert(certificate.to_owned(), (birth, aliases.clone()));
-        Some(aliases)
+        self.births.aliases(certificate, received)
     }
 
-    /// Logs the total each time that it has doubled.
-    pub(crate) fn count_unknown_metrics(&self, topic: &str, count: u64) {
-        let before = self.unknown_metrics.fetch_add(count, Ordering::Relaxed);
-        let total = before + count;
-        if total.leading_zeros() < before.leading_zeros() {
-            tracing::warn!(
-                topic,
-                total,
-                "metrics of Sparkplug have no name or no value: ask their edge node for a rebirth"
-            );
+    pub(crate) fn count_unknown_values(&self, topic: &str, count: u64) {
+        if let Some(total) = add_and_see_doubled(&self.unknown_values, count) {
+            let advice = "values of payloads have no name, content or time: check their schema, or ask their edge node for a rebirth";
+            tracing::warn!(topic, total, "{advice}");
         }
+    }
+
+    fn count_unrecorded_birth(&self, topic: &str, why: &str) {
+        if let Some(total) = add_and_see_doubled(&self.unrecorded_births, 1) {
+            tracing::warn!(topic, why, total, "a birth of Sparkplug is not recorded");
+        }
+    }
+
+    /// The number of values that the decoders of rules have left without their name, content or time.
+    pub fn unknown_values(&self) -> u64 {
+        self.unknown_values.load(Ordering::Relaxed)
+    }
+
+    pub fn unrecorded_births(&self) -> u64 {
+        self.unrecorded_births.load(Ordering::Relaxed)
     }
 
     /// Returns a payload as JSON, or the reason why it does not decode. `None` if its topic has no schema.
@@ -129,4 +123,10 @@ impl Schemas {
         let outcome = rules::payload_as_json(&self.registry(), topic, payload, |it| self.aliases(it, Some(received)))?;
         Some(outcome.map_err(|fault| fault.to_string()))
     }
+}
+
+/// Returns the total each time that it has doubled, so that the log stays short.
+fn add_and_see_doubled(counter: &AtomicU64, count: u64) -> Option<u64> {
+    let before = counter.fetch_add(count, Ordering::Relaxed);
+    Some(before + count).filter(|total| total.leading_zeros() < before.leading_zeros())
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use ::schemas::{Definition, Format, Registry, Schema};
 use integration::schemas::Schemas;
 use mqtt::tenant;
-use node::{Node, RecordMap};
+use node::RecordMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -82,21 +82,13 @@ pub fn missing<'a>(name: &str, all: impl Iterator<Item = &'a str>) -> Option<(St
 }
 
 /// Warns of each schema and message type that a statement names in vain.
-pub fn rule_warnings(node: &Node, registry: &Registry, sql: &str, dialect: rules::Dialect) -> Vec<String> {
-    let lacks_births = ["spb_decode", "spb_metrics"].iter().any(|it| sql.contains(it))
-        && !node.settings().modules.loaded.is_on("emqx_mod_sparkplug");
-    let advice = "aliases get no names until you run `flockmq conf set plugins.preset.emqx_mod_sparkplug on`";
+pub fn rule_warnings(registry: &Registry, sql: &str, dialect: rules::Dialect) -> Vec<String> {
     let statement = sql.contains("schema_").then(|| rules::Statement::compile_in(dialect, sql).ok()).flatten();
     let fault = |(name, message): &(String, Option<String>)| match registry.0.get(name) {
         Some(schema) => schema.codec(message.as_deref()).err(),
         None => missing(name, registry.0.keys().map(String::as_str)).map(|(why, _)| why),
     };
-    statement
-        .iter()
-        .flat_map(|it| it.schemas())
-        .filter_map(fault)
-        .chain(lacks_births.then(|| advice.to_owned()))
-        .collect()
+    statement.iter().flat_map(|it| it.schemas()).filter_map(fault).collect()
 }
 
 /// A payload as a view shows it beside its bytes.

@@ -46,17 +46,25 @@ impl std::error::Error for Fault {}
 pub(crate) struct Budget {
     steps: usize,
     bytes: usize,
+    /// The values that decoders have left without their name, content or time, until the host has counted them.
+    pub(crate) unknown_values: u64,
 }
 
 impl Budget {
     pub(crate) fn new(payload_bytes: usize) -> Budget {
         let extra = payload_bytes * PAYLOAD_FACTOR;
-        Budget { steps: STEPS_MAX + extra, bytes: BYTES_MAX + extra }
+        Budget { steps: STEPS_MAX + extra, bytes: BYTES_MAX + extra, unknown_values: 0 }
     }
 
     /// A page shows many payloads, so each gets only what its size asks for.
     pub(crate) fn for_view(payload_bytes: usize) -> Budget {
-        Budget { steps: 20_000 + 32 * payload_bytes, bytes: (1 << 20) + (1_024 * payload_bytes).min(BYTES_MAX) }
+        let bytes = (1 << 20) + (1_024 * payload_bytes).min(BYTES_MAX);
+        Budget { steps: 20_000 + 32 * payload_bytes, bytes, unknown_values: 0 }
+    }
+
+    /// Any client can send a birth of Sparkplug, which is unpacked without a rule.
+    pub(crate) fn for_birth(payload_bytes: usize) -> Budget {
+        Budget { bytes: (200 * payload_bytes).min(BYTES_MAX), ..Budget::new(0) }
     }
 
     #[inline]

@@ -5,16 +5,18 @@ pub(crate) mod cbor;
 mod number;
 mod protobuf;
 pub(crate) mod sparkplug;
+mod view;
 
 use std::io::Read;
 
 use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use schemas::sparkplug::{Topic, payload_type};
 use schemas::{Codec, Registry};
 
 use crate::fault::{Budget, Fault};
 use crate::value::Value;
-pub use sparkplug::Aliases;
+pub use sparkplug::{Aliases, declarations};
 
 /// Maximum nesting of messages, arrays and maps in a payload.
 pub(crate) const NESTING_MAX: usize = 50;
@@ -49,13 +51,14 @@ pub fn payload_as_json(
     aliases: impl FnOnce(&str) -> Option<std::sync::Arc<Aliases>>,
 ) -> Option<Result<String, Fault>> {
     let budget = &mut Budget::for_view(payload.len());
-    let value = match schemas.for_topic(topic) {
-        Some(schema) => decode(schema.codec(None).ok()?, payload, budget),
+    let (value, codec) = match schemas.for_topic(topic) {
+        Some(schema) => schema.codec(None).map(|codec| (decode(codec, payload, budget), codec)).ok()?,
         None => {
-            sparkplug::decode(Some(schemas::sparkplug::Topic::parse(topic)?), payload, aliases, budget).map(|it| it.0)
+            let (topic, (types, at)) = (Topic::parse(topic)?, payload_type());
+            (sparkplug::decode(Some(topic), payload, aliases, budget), Codec::Protobuf(types, at))
         }
     };
-    Some(value.and_then(|value| value.charge(budget).map(|()| value.to_json())))
+    Some(value.and_then(|value| value.charge(budget).map(|()| view::to_json(&value, codec))))
 }
 
 /// Reads a stream that compresses or unpacks, as far as the budget allows.

@@ -30,8 +30,8 @@ pub trait Host {
     fn aliases(&mut self, _certificate: &str) -> Option<Arc<Aliases>> {
         None
     }
-    /// Counts metrics of Sparkplug that have got no name or no value.
-    fn count_unknown_metrics(&mut self, _topic: &str, _count: u64) {}
+    /// Counts values of a payload that a decoder has left without their name, content or time.
+    fn count_unknown_values(&mut self, _topic: &str, _count: u64) {}
     /// Calls `access` once with the key-value store of the scope. The host may hold a lock during the call.
     fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut KeyValueStore));
 }

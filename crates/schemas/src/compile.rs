@@ -1,39 +1,34 @@
-//! Compiles `.proto` files with protox.
+//! Compiles `.proto` files: protox parses them, and prost-reflect resolves their names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
-use prost_reflect::{Cardinality, DescriptorPool, FieldDescriptor, Kind, MessageDescriptor, Syntax};
+use prost_reflect::prost::Message as _;
+use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::{Cardinality, DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Syntax};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
 use crate::messages::{Field, FieldType, Message, Messages, Shape, StandardType};
+use crate::source::{NESTING_MAX, code_bytes, line_with_deep_nesting};
+use crate::work::Work;
 
 /// The limits of all files of one schema.
 pub const FILES_MAX: usize = 32;
-pub const SOURCE_BYTES_MAX: usize = 256 << 10;
-/// The compiler recurses on brackets and on the parts of a name.
-const NESTING_MAX: usize = 64;
-/// The compiler copies the full name of a type for each of its members.
-const NAME_BYTES_MAX: usize = 512;
-/// The compiler follows each path through public imports, and the paths can double with two more imports.
-const PUBLIC_IMPORTS_MAX: usize = 32;
-
-struct Uploaded(BTreeMap<String, String>);
-
-impl FileResolver for Uploaded {
-    fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-        match self.0.get(name) {
-            Some(source) => File::from_source(name, source.trim_start_matches('\u{feff}')),
-            None => GoogleFileResolver::new().open_file(name),
-        }
-    }
-}
+pub const SOURCE_BYTES_MAX: usize = 1 << 20;
+const CODE_BYTES_MAX: usize = 256 << 10;
+/// The number of the imports in a `FileDescriptorProto`.
+const IMPORTS: i32 = 3;
 
 /// An error begins with its file and line, if it has them.
 pub(crate) fn compile(files: &BTreeMap<String, String>) -> Result<Messages, String> {
-    if !(1..=FILES_MAX).contains(&files.len()) || files.values().map(String::len).sum::<usize>() > SOURCE_BYTES_MAX {
-        return Err(format!("a schema has 1 to {FILES_MAX} .proto files, with {} kB in all", SOURCE_BYTES_MAX >> 10));
-    }
+    let is_small = files.values().map(String::len).sum::<usize>() <= SOURCE_BYTES_MAX;
+    let code_bytes = is_small.then(|| files.values().map(|source| code_bytes(source)).sum());
+    let Some(code_bytes) = code_bytes.filter(|it| *it <= CODE_BYTES_MAX && (1..=FILES_MAX).contains(&files.len()))
+    else {
+        let (all, code) = (SOURCE_BYTES_MAX >> 20, CODE_BYTES_MAX >> 10);
+        return Err(format!(
+            "a schema has 1 to {FILES_MAX} .proto files, with {all} MB in all and {code} kB without comments"
+        ));
+    };
     for (name, source) in files {
         let is_plain =
             |part: &str| !["", ".", ".."].contains(&part) && !part.contains(|c: char| c.is_control() || c == '\\');
@@ -43,36 +38,67 @@ pub(crate) fn compile(files: &BTreeMap<String, String>) -> Result<Messages, Stri
             return Err(format!("{name}:{line}: brackets or names are nested deeper than {NESTING_MAX} levels"));
         }
     }
-    check_work(files)?;
-    let mut compiler = protox::Compiler::with_file_resolver(Uploaded(files.clone()));
-    // Only its debug form has the place.
-    compiler.open_files(files.keys()).map_err(|error| explain(format!("{error:?}")))?;
-    tables(&compiler.descriptor_pool(), files)
+    let mut compiler =
+        Compiler { files, work: Work::new(code_bytes), pool: DescriptorPool::new(), offers: BTreeMap::new() };
+    files.keys().try_for_each(|name| compiler.add(name).map(drop))?;
+    Ok(tables(&compiler.pool, files))
 }
 
-/// Refuses files for which the compiler would need far more than their size. It reports the mistakes of syntax itself.
-fn check_work(files: &BTreeMap<String, String>) -> Result<(), String> {
-    let (resolver, mut public_imports) = (Uploaded(files.clone()), 0);
-    for file in files.keys().filter_map(|name| resolver.open_file(name).ok()) {
-        let (name, parsed) = (file.name(), file.file_descriptor_proto());
-        public_imports += parsed.public_dependency.len();
-        if longest_full_name(parsed) > NAME_BYTES_MAX {
-            return Err(format!("{name}: the name of a type, with its package, has more than {NAME_BYTES_MAX} bytes"));
-        } else if public_imports > PUBLIC_IMPORTS_MAX {
-            return Err(format!("{name}: a schema has at most {PUBLIC_IMPORTS_MAX} public imports"));
+/// Stands for the compiler of protox, whose work is not linear: it searches the source for the place of each mistake and of each
+/// option, and follows each path through public imports.
+struct Compiler<'a> {
+    files: &'a BTreeMap<String, String>,
+    work: Work,
+    pool: DescriptorPool,
+    /// The files that an import of each file makes visible. A file has none while its own imports are added.
+    offers: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Compiler<'_> {
+    /// Adds a file after its imports, and returns the files that it offers. `None` if there is no such file.
+    fn add(&mut self, name: &str) -> Result<Option<BTreeSet<String>>, String> {
+        if let Some(known) = self.offers.get(name) {
+            return Ok(Some(known.clone()));
         }
+        let Some(mut file) = self.parse(name)? else { return Ok(None) };
+        let places = file.source_code_info.take().unwrap_or_default().location;
+        let located = |path: &[i32], why: String| match places.iter().find(|it| it.path == path).map(|it| &it.span[..])
+        {
+            Some([line, column, ..]) => format!("{name}:{}:{}: {why}", line + 1, column + 1),
+            _ => format!("{name}: {why}"),
+        };
+        self.offers.insert(name.to_owned(), BTreeSet::new());
+        let (mut visible, mut offered) = (BTreeSet::new(), BTreeSet::from([name.to_owned()]));
+        let public = BTreeSet::from_iter(std::mem::take(&mut file.public_dependency));
+        for (at, import) in (0..).zip(&file.dependency) {
+            let failure = |why| located(&[IMPORTS, at], format!("import '{import:.255}' {why}"));
+            let reached = self.add(import)?.ok_or_else(|| failure("not found"))?;
+            if reached.is_empty() {
+                return Err(failure("makes a cycle"));
+            } else if file.dependency[..at as usize].contains(import) {
+                return Err(failure("was listed twice"));
+            } else if public.contains(&at) {
+                offered.extend(reached.iter().cloned());
+            }
+            visible.extend(reached);
+        }
+        (file.dependency, file.weak_dependency) = (Vec::from_iter(visible), Vec::new());
+        let added = self.pool.add_file_descriptor_proto(file);
+        added.map_err(|error| located(error.path().unwrap_or_default(), error.to_string()))?;
+        self.offers.insert(name.to_owned(), offered.clone());
+        Ok(Some(offered))
     }
-    Ok(())
-}
 
-fn longest_full_name(file: &FileDescriptorProto) -> usize {
-    fn of_message(message: &DescriptorProto) -> usize {
-        let inner =
-            message.nested_type.iter().map(of_message).chain(message.enum_type.iter().map(|it| it.name().len()));
-        message.name().len() + inner.max().map_or(0, |len| 1 + len)
+    fn parse(&mut self, name: &str) -> Result<Option<FileDescriptorProto>, String> {
+        let Some(source) = self.files.get(name) else {
+            return Ok(GoogleFileResolver::new().open_file(name).ok().map(Into::into));
+        };
+        // Only its debug form has the place.
+        let file =
+            File::from_source(name, source.trim_start_matches('\u{feff}')).map_err(|it| explain(format!("{it:?}")))?;
+        self.work.check(file.file_descriptor_proto()).map_err(|why| format!("{name}: {why}"))?;
+        Ok(Some(file.into()))
     }
-    let others = file.enum_type.iter().map(|it| it.name()).chain(file.service.iter().map(|it| it.name()));
-    file.package().len() + 1 + file.message_type.iter().map(of_message).chain(others.map(str::len)).max().unwrap_or(0)
 }
 
 /// Replaces two messages of the compiler that mislead.
@@ -86,37 +112,7 @@ fn explain(error: String) -> String {
     }
 }
 
-fn line_with_deep_nesting(source: &str) -> Option<usize> {
-    let (mut rest, mut brackets, mut dots) = (source.as_bytes(), 0_usize, 0);
-    while let Some((byte, after)) = rest.split_first() {
-        let find = |end: &[u8]| after.windows(end.len()).position(|it| it == end).unwrap_or(after.len());
-        let mut skipped = 0;
-        match (byte, after.first()) {
-            (b'/', Some(b'*')) => {
-                skipped = after[1..].windows(2).position(|it| it == b"*/").map_or(after.len(), |at| at + 3)
-            }
-            (b'/', Some(b'/')) | (b'#', _) => skipped = find(b"\n"),
-            (b'"' | b'\'', _) => {
-                while after.get(skipped).is_some_and(|it| it != byte && *it != b'\n') {
-                    skipped += 1 + usize::from(after[skipped] == b'\\');
-                }
-                skipped += 1;
-            }
-            (b'{' | b'<' | b'[', _) => brackets += 1,
-            (b'}' | b'>' | b']', _) => brackets = brackets.saturating_sub(1),
-            (b'.', _) => dots += 1,
-            (b';' | b',' | b':', _) => dots = 0,
-            _ => {}
-        }
-        if brackets.max(dots) > NESTING_MAX {
-            return Some(source.as_bytes()[..source.len() - after.len()].split(|it| *it == b'\n').count());
-        }
-        rest = after.get(skipped..).unwrap_or_default();
-    }
-    None
-}
-
-fn tables(pool: &DescriptorPool, files: &BTreeMap<String, String>) -> Result<Messages, String> {
+fn tables(pool: &DescriptorPool, files: &BTreeMap<String, String>) -> Messages {
     let messages = BTreeMap::from_iter(pool.all_messages().map(|it| it.full_name().to_owned()).zip(0..));
     let enums = BTreeMap::from_iter(pool.all_enums().map(|it| it.full_name().to_owned()).zip(0..));
     let mut tables = Messages::default();
@@ -129,7 +125,7 @@ fn tables(pool: &DescriptorPool, files: &BTreeMap<String, String>) -> Result<Mes
             Kind::Enum(it) => FieldType::Enum(enums[it.full_name()]),
             Kind::String if descriptor.parent_file().syntax() == Syntax::Proto2 => FieldType::LooseString,
             scalar => SCALARS.into_iter().find(|(own, _)| *own == scalar).map_or(FieldType::Bytes, |it| it.1),
-        })?);
+        }));
     }
     for descriptor in pool.all_enums() {
         let values = descriptor.enum_descriptor_proto().value.iter();
@@ -137,7 +133,7 @@ fn tables(pool: &DescriptorPool, files: &BTreeMap<String, String>) -> Result<Mes
         values.sort_by_key(|(number, _)| *number);
         tables.enums.push(values);
     }
-    Ok(tables)
+    tables
 }
 
 const SCALARS: [(Kind, FieldType); 14] = [
@@ -157,17 +153,26 @@ const SCALARS: [(Kind, FieldType); 14] = [
     (Kind::String, FieldType::String),
 ];
 
-fn message(descriptor: &MessageDescriptor, type_of: impl Fn(Kind) -> FieldType) -> Result<Message, String> {
-    if let Some(group) = descriptor.fields().find(FieldDescriptor::is_group) {
-        return Err(format!("{} is a group, which is not supported; use a nested message", group.full_name()));
-    }
-    let field = |it: FieldDescriptor| Field {
+fn message(descriptor: &MessageDescriptor, type_of: impl Fn(Kind) -> FieldType) -> Message {
+    let own = descriptor.fields().map(|it| Field {
         name: it.name().to_owned(),
         number: it.number(),
         kind: type_of(it.kind()),
         shape: shape_of(&it),
-    };
-    let mut fields = Vec::from_iter(descriptor.fields().map(field));
+        is_group: it.is_group(),
+    });
+    let extensions = descriptor.extensions().map(|it| Field {
+        name: it.json_name().to_owned(),
+        number: it.number(),
+        kind: type_of(it.kind()),
+        shape: match it.cardinality() {
+            Cardinality::Repeated if it.is_packed() => Shape::Packed,
+            Cardinality::Repeated => Shape::Repeated,
+            _ => Shape::Optional,
+        },
+        is_group: it.is_group(),
+    });
+    let mut fields = Vec::from_iter(own.chain(extensions));
     fields.sort_by(|a, b| a.name.cmp(&b.name));
     let mut numbers = Vec::from_iter(fields.iter().map(|it| it.number).zip(0..));
     numbers.sort_unstable();
@@ -179,7 +184,17 @@ fn message(descriptor: &MessageDescriptor, type_of: impl Fn(Kind) -> FieldType) 
         "google.protobuf.Value" => Some(StandardType::Value),
         _ => None,
     };
-    Ok(Message { name, fields, numbers, standard })
+    Message { name, fields, numbers, defaults: defaults(descriptor), standard }
+}
+
+fn defaults(descriptor: &MessageDescriptor) -> Vec<u8> {
+    let mut message = DynamicMessage::new(descriptor.clone());
+    for field in descriptor.fields() {
+        if field.field_descriptor_proto().default_value.is_some() && shape_of(&field) == Shape::Optional {
+            message.set_field(&field, field.default_value());
+        }
+    }
+    message.encode_to_vec()
 }
 
 fn shape_of(field: &FieldDescriptor) -> Shape {
@@ -240,19 +255,64 @@ mod tests {
     }
 
     #[test]
-    fn long_names_and_many_public_imports_are_refused_before_the_compiler_multiplies_them() {
-        for form in ["package @; message M {}", "message M { message @ {} }", "enum @ { A = 0; }", "service @ {}"] {
-            let with_length = |len| outcome(&[("m.proto", &form.replace('@', &"N".repeat(len)))]);
-            assert!(
-                with_length(500).is_ok() && with_length(512).unwrap_err().contains("more than 512 bytes"),
-                "{form}"
-            );
+    fn long_names_are_refused_only_if_the_compiler_would_multiply_them() {
+        for (form, member) in [
+            ("package @; *", "message M# {}"),
+            ("message @ { * }", "optional int32 f# = #;"),
+            ("message M { enum @ { * } }", "V# = #;"),
+            ("message M {} service @ { * }", "rpc R#(M) returns (M);"),
+        ] {
+            let with = |name_bytes, count: usize| {
+                let members = String::from_iter((1..=count).map(|at| member.replace('#', &at.to_string())));
+                outcome(&[("m.proto", &form.replace('*', &members).replace('@', &"N".repeat(name_bytes)))])
+            };
+            assert!(with(600, 20).is_ok() && with(60, 4_000).is_ok(), "{form}");
+            assert!(with(60_000, 4_000).unwrap_err().contains("too long for so many members"), "{form}");
         }
-        let chain = |count: usize| {
-            let imports = |own| String::from_iter((0..own).map(|earlier| format!("import public '{earlier}.proto';")));
-            compile(&(0..count).map(|own| (format!("{own}.proto"), imports(own))).collect())
+    }
+
+    #[test]
+    fn only_a_public_import_passes_its_types_on() {
+        let source = |own, kind: &str| {
+            let imports = String::from_iter((0..own).map(|earlier| format!("import {kind} '{earlier}.proto';")));
+            (format!("{own}.proto"), format!("{imports} message M{own} {{}}"))
         };
-        assert!(chain(8).is_ok() && chain(32).unwrap_err().contains("at most 32 public imports"));
+        let user = ("user.proto".to_owned(), "import '30.proto'; message U { optional M0 m = 1; }".to_owned());
+        let chain = |kind| compile(&(0..31).map(|own| source(own, kind)).chain([user.clone()]).collect());
+        assert_eq!(chain("public").unwrap().names().count(), 32);
+        assert!(chain("").unwrap_err().starts_with("user.proto:1:"));
+        for (second, cause) in
+            [("import 'a.proto';", "b.proto:1:1: import 'a.proto' makes a cycle"), ("", "listed twice")]
+        {
+            let error =
+                outcome(&[("a.proto", "import 'b.proto'; import 'b.proto';"), ("b.proto", second)]).unwrap_err();
+            assert!(error.contains(cause), "{error}");
+        }
+    }
+
+    /// With a search for the place of each mistake, this takes minutes.
+    #[test]
+    fn thousands_of_mistakes_are_refused_with_the_first() {
+        for (members, cause) in [
+            ("int32 a=1;\n".repeat(25_000), "m.proto:3:7: "),
+            (String::from_iter((0..15_000).map(|at| format!("X a{at}={};\n", 20_000 + at))), "m.proto:2:1: "),
+            (String::from_iter((0..10_000).map(|at| format!("reserved 1;int32 a{at}=1;"))), "in two of its ranges"),
+        ] {
+            let error = outcome(&[("m.proto", &format!("syntax = 'proto3'; message M {{\n{members}}}"))]).unwrap_err();
+            assert!(error.contains(cause), "{error}");
+        }
+        assert!(outcome(&[("m.proto", "message M { reserved 1 to 4, 5; extensions 6 to max; }")]).is_ok());
+    }
+
+    #[test]
+    fn comments_do_not_count_as_code() {
+        let with = |head: String| outcome(&[("m.proto", &(head + "message M {}"))]);
+        assert!(with("    // A comment.\n".repeat(50_000)).is_ok());
+        for head in
+            [format!("/*{}*/", " ".repeat(1 << 20)), format!("option java_package = '//{}';", "a".repeat(300_000))]
+        {
+            assert!(with(head).unwrap_err().contains("1 MB in all and 256 kB without comments"));
+        }
     }
 
     #[test]

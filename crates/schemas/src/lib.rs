@@ -7,8 +7,11 @@
 mod compile;
 mod messages;
 mod registry;
+mod source;
 pub mod sparkplug;
+mod work;
 
 pub use compile::{FILES_MAX, SOURCE_BYTES_MAX};
 pub use messages::{Field, FieldType, Message, Messages, Shape, StandardType};
 pub use registry::{Codec, Definition, Format, Registry, Schema};
+pub use source::without_comments;

@@ -18,6 +18,8 @@ pub struct Message {
     pub fields: Vec<Field>,
     /// The number and the index of each field, ascending.
     pub numbers: Vec<(u32, usize)>,
+    /// The encoded fields whose `[default = …]` holds unless a payload has them.
+    pub defaults: Vec<u8>,
     pub standard: Option<StandardType>,
 }
 
@@ -32,10 +34,13 @@ pub enum StandardType {
 
 #[derive(Debug)]
 pub struct Field {
+    /// That of an extension is its full name in square brackets, as in the JSON of Protobuf.
     pub name: String,
     pub number: u32,
     pub kind: FieldType,
     pub shape: Shape,
+    /// True for a message that has a tag at each end, and no length.
+    pub is_group: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -24,7 +24,7 @@ pub fn payload_type() -> (&'static Messages, usize) {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Topic<'a> {
     /// The prefix of a tenant, and a mountpoint. That of a certificate ends with [`CERTIFICATES`].
-    pub prefix: &'a str,
+    prefix: &'a str,
     group: &'a str,
     kind: &'a str,
     /// The edge node, and its device.
@@ -41,6 +41,11 @@ impl<'a> Topic<'a> {
                 && source.matches('/').count() == usize::from(kind.starts_with('D'));
             is_valid.then_some(Topic { prefix, group, kind, source })
         })
+    }
+
+    /// Parses the topic of a birth, but not that of its certificate.
+    pub fn of_birth(topic: &'a str) -> Option<Topic<'a>> {
+        Topic::parse(topic).filter(|it| it.is_birth() && !it.prefix.contains(CERTIFICATES))
     }
 
     pub fn is_birth(&self) -> bool {

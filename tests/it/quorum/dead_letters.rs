@@ -108,6 +108,28 @@ fn set_statement(node: &Node, sql: &str, params: Value) {
 }
 
 #[test]
+fn a_resent_message_of_sparkplug_gets_no_names_of_a_later_birth() {
+    let node = &patient(1)[0];
+    let receiver = posting(node, 200, json!({}));
+    let with = |columns: &str| {
+        format!("SELECT clientid, spb_metrics(payload) AS m, {columns} AS payload FROM \"spBv1.0/+/NDATA/+\"")
+    };
+    set_statement(node, &with("json_decode(payload)"), json!({}));
+    let mut edge = node.client("device");
+    // Each birth gives a name of one digit to the alias 1.
+    let birth = |name| format!("\x12\x07\x0A\x01{name}\x10\x01\x20\x03");
+    for (edge_node, later_name) in [("same", 1), ("other", 2)] {
+        edge.publish(&format!("spBv1.0/g/NBIRTH/{edge_node}"), &birth(1), 1);
+        edge.publish(&format!("spBv1.0/g/NDATA/{edge_node}"), "\x12\x04\x10\x01\x50\x07", 1);
+        edge.publish(&format!("spBv1.0/g/NBIRTH/{edge_node}"), &birth(later_name), 1);
+    }
+    becomes(json!(2), || get(node, "rules/r")["metrics"][0]["dead_letters"].take());
+    set_statement(node, &with("coalesce(m[1].name, '0')"), json!({}));
+    assert_eq!(data(node, "POST rules/r/dead_letters/resend", Value::Null)["count"], 2);
+    becomes(json!(["1", "0"]), || taken(&receiver, "device"));
+}
+
+#[test]
 fn a_message_on_which_the_sql_fails_outlives_a_crash_and_runs_the_corrected_rule() {
     let node = &mut patient(1)[0];
     let receiver = posting(node, 200, json!({}));

@@ -211,12 +211,8 @@ async fn sample(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
 
 /// Answers with a rule and its counters. `warnings` are additional warnings about the request.
 async fn answer_with_rule(admin: &Admin, rule: Rule, warnings: Vec<String>) -> Result<Answer> {
-    let of_schemas = management::schemas::rule_warnings(
-        &admin.node,
-        &admin.integration.schemas.registry(),
-        &rule.rawsql,
-        rule.dialect,
-    );
+    let of_schemas =
+        management::schemas::rule_warnings(&admin.integration.schemas.registry(), &rule.rawsql, rule.dialect);
     let mut view = rule_views_with_counters(admin, vec![rule]).await?.pop();
     if let Some(view) = &mut view {
         view.warnings.extend(warnings.into_iter().chain(of_schemas));

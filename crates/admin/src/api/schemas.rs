@@ -27,9 +27,9 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
-    let registry = admin.integration.schemas.registry().clone();
-    let own = registry.0.iter().filter(|(name, _)| request.namespace.includes(tenant::of(name)));
-    let mut all = Vec::from_iter(own.map(|(name, schema)| SchemaEntry::new(name, schema.definition.clone())));
+    let draft = SchemaDraft::new(&admin.node);
+    let own = draft.names().filter(|name| request.namespace.includes(tenant::of(name)));
+    let mut all = Vec::from_iter(own.filter_map(|name| Some(SchemaEntry::new(name, draft.get(name)?))));
     all.iter_mut().flat_map(|it| it.files.values_mut()).for_each(String::clear);
     Answer::data(&all)
 }

@@ -5,7 +5,8 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Component, Path};
 
-use schemas::{FILES_MAX, SOURCE_BYTES_MAX};
+use config::text_file::decode;
+use schemas::{FILES_MAX, SOURCE_BYTES_MAX, without_comments};
 
 /// An import is looked for in the file's directory and in those above it. The node names the line of one that is missing.
 pub(super) fn read(path: &Path) -> Result<BTreeMap<String, String>, String> {
@@ -14,7 +15,7 @@ pub(super) fn read(path: &Path) -> Result<BTreeMap<String, String>, String> {
     let (mut files, mut waiting) = (BTreeMap::new(), vec![(name, read(path)?)]);
     let path = std::path::absolute(path).map_err(|error| error.to_string())?;
     while let Some((name, source)) = waiting.pop().filter(|_| files.len() <= FILES_MAX) {
-        for import in imports(&without_comments(&source)) {
+        for import in imports(&code(&source)) {
             let is_known = import == name || files.contains_key(import) || waiting.iter().any(|(own, _)| own == import);
             let found = path.ancestors().skip(1).map(|directory| directory.join(import)).find(|it| it.is_file());
             if let Some(found) = found.filter(|_| !is_known) {
@@ -31,24 +32,15 @@ fn read_text(path: &Path) -> Result<String, String> {
     let (mut bytes, limit) = (Vec::new(), 2 * SOURCE_BYTES_MAX + 2);
     let read = File::open(path).and_then(|file| file.take(limit as u64 + 1).read_to_end(&mut bytes));
     if read.map_err(|error| format!("it cannot be read: {error}"))? > limit {
-        return Err(format!("the files of a schema may have {} kB", SOURCE_BYTES_MAX >> 10));
+        return Err(format!("the files of a schema may have {} MB", SOURCE_BYTES_MAX >> 20));
     }
-    config::text_file::decode(&bytes, Some('/'))
+    // A comment may be in any code page.
+    decode(&bytes, None)
+        .or_else(|_| decode(&without_comments(&bytes), None).map(|_| String::from_utf8_lossy(&bytes).into()))
 }
 
-fn without_comments(mut source: &str) -> String {
-    let mut kept = String::new();
-    while let Some((before, rest)) = source.split_once('/') {
-        let after = |end: &str| rest[1..].split_once(end).map_or("", |(_, after)| after);
-        let (replacement, rest) = match rest.chars().next() {
-            Some('/') => (" ", after("\n")),
-            Some('*') => (" ", after("*/")),
-            _ => ("/", rest),
-        };
-        kept.extend([before, replacement]);
-        source = rest;
-    }
-    kept + source
+fn code(source: &str) -> String {
+    String::from_utf8_lossy(&without_comments(source.as_bytes())).into()
 }
 
 /// The imported names that are relative paths of `.proto` files, apart from the standard types.
@@ -66,8 +58,19 @@ mod tests {
     #[test]
     fn imports_are_found_across_lines_and_not_in_comments() {
         let source = "/* see https://example.com\n import 'no.proto'; */\nimport\n 'a.proto'; // import 'no.proto';\nmessage M {}\nimport public \"b/c.proto\";";
-        assert_eq!(Vec::from_iter(imports(&without_comments(source))), ["a.proto", "b/c.proto"]);
+        assert_eq!(Vec::from_iter(imports(&code(source))), ["a.proto", "b/c.proto"]);
         let source = "/* https://example.com */\nimport 'a.proto'; // dev/*\nimport 'b.proto';";
-        assert_eq!(Vec::from_iter(imports(&without_comments(source))), ["a.proto", "b.proto"]);
+        assert_eq!(Vec::from_iter(imports(&code(source))), ["a.proto", "b.proto"]);
+        let source = "option go_package = \"https://example.com/*\"; import 'a.proto';";
+        assert_eq!(Vec::from_iter(imports(&code(source))), ["a.proto"]);
+    }
+
+    #[test]
+    fn only_comments_may_be_in_a_code_page() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let outcome = |bytes: &[u8]| std::fs::write(&file, bytes).map(|()| read_text(file.path())).unwrap();
+        let text = outcome(b"/*\n \xB0C */ message M { optional int32 a = 1; // \xB0C\n}").unwrap();
+        assert_eq!(text, "/*\n \u{fffd}C */ message M { optional int32 a = 1; // \u{fffd}C\n}");
+        assert!(outcome(b"// \xB0C\noption a = '\xB0C';").unwrap_err().starts_with("line 2 is not UTF-8"));
     }
 }

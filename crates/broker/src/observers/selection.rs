@@ -24,6 +24,8 @@ pub enum SelectorScope {
     All,
     /// Messages that match one of these topic filters.
     Topics(Vec<String>),
+    /// Messages whose topic passes a test. Each look-up of a topic pays for it.
+    TopicTest(fn(&str) -> bool),
     /// A client id, and the messages that it has published.
     Client(String),
     /// Clients whose address passes a test.
@@ -97,7 +99,7 @@ impl Selection {
                 match scope {
                     SelectorScope::Topics(filters) => traced.filters.extend_from_slice(filters),
                     SelectorScope::Client(id) => traced.clients.push(id.clone()),
-                    SelectorScope::All | SelectorScope::Addresses(_) => {}
+                    SelectorScope::All | SelectorScope::TopicTest(_) | SelectorScope::Addresses(_) => {}
                 }
             }
             match scope {
@@ -151,7 +153,10 @@ impl Selection {
     #[inline]
     pub(crate) fn may_watch(&self, topic: &str) -> bool {
         self.kinds & OF_MESSAGES != 0 && {
-            let mut kinds = self.others.iter().fold(0, |kinds, (entry, _)| kinds | entry.kinds);
+            let mut kinds = self.others.iter().fold(0, |kinds, (entry, scope)| match scope {
+                SelectorScope::TopicTest(test) if !test(topic) => kinds,
+                _ => kinds | entry.kinds,
+            });
             self.find_by_topic(topic, |entry| kinds |= entry.kinds);
             kinds & OF_MESSAGES != 0
         }
@@ -166,6 +171,7 @@ impl Selection {
         let includes = |scope: &SelectorScope| match scope {
             SelectorScope::All => true,
             SelectorScope::Topics(_) => false,
+            SelectorScope::TopicTest(test) => message.is_some_and(|message| test(message.topic)),
             SelectorScope::Client(id) => {
                 client.is_some_and(|client| client.client_id == id)
                     || message.is_some_and(|message| message.publisher_id() == id.as_bytes())

@@ -114,6 +114,7 @@ impl RerunSink {
             return Err("FROM of the rule no longer selects it".into());
         }
         let (schemas, memories) = (self.memories.schemas.registry(), &mut self.memories.clone_for_shard());
+        memories.received = origin.message.map(|message| message.created);
         let mut input = Input::new(&columns);
         input.schemas = &schemas;
         let mut host = EventHost { node: &self.node, client_id: origin.client_id, memories };

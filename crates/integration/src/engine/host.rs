@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use broker::Event;
+use mqtt::Epoch;
 use parking_lot::Mutex;
 use rules::{Aliases, Host, KeyValueStore, MemoryScope};
 
@@ -20,6 +21,10 @@ pub(super) struct RuleStores {
     node: Arc<Mutex<KeyValueStore>>,
     pub connections: HashMap<String, KeyValueStore>,
     pub schemas: Arc<Schemas>,
+    /// The time at which the message came, if the rules run on it later.
+    pub received: Option<Epoch>,
+    /// True for a test or a dry run, which counts nothing.
+    is_trial: bool,
 }
 
 /// The [`Host`] that gives rules the time, random numbers and stored values while they process one event.
@@ -35,11 +40,17 @@ impl RuleStores {
             schemas: schemas.clone(),
             node: Arc::new(Mutex::new(KeyValueStore::new(NODE_MEMORY_BYTES))),
             connections: HashMap::new(),
+            received: None,
+            is_trial: false,
         }
     }
 
+    pub fn for_trial(&self) -> RuleStores {
+        RuleStores { is_trial: true, ..RuleStores::new(&self.schemas) }
+    }
+
     pub fn clone_for_shard(&self) -> RuleStores {
-        RuleStores { node: self.node.clone(), connections: HashMap::new(), schemas: self.schemas.clone() }
+        RuleStores { node: self.node.clone(), connections: HashMap::new(), schemas: self.schemas.clone(), ..*self }
     }
 
     /// Deletes the stored values of the event's client, unless that client is still connected.
@@ -85,11 +96,13 @@ impl Host for EventHost<'_> {
     }
 
     fn aliases(&mut self, certificate: &str) -> Option<Arc<Aliases>> {
-        self.memories.schemas.aliases(certificate, None)
+        self.memories.schemas.aliases(certificate, self.memories.received)
     }
 
-    fn count_unknown_metrics(&mut self, topic: &str, count: u64) {
-        self.memories.schemas.count_unknown_metrics(topic, count);
+    fn count_unknown_values(&mut self, topic: &str, count: u64) {
+        if !self.memories.is_trial {
+            self.memories.schemas.count_unknown_values(topic, count);
+        }
     }
 
     fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut KeyValueStore)) {

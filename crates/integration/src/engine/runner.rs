@@ -163,11 +163,8 @@ impl RuleRunner {
             let republishing =
                 || rule.actions.iter().filter(|action| matches!(action.effect, Ok(CompiledAction::Republish(_))));
             let statement = rule.statement.as_ref().filter(|_| may_block || republishing().next().is_some())?;
-            let mut host = EventHost {
-                node: self.state.node(),
-                client_id: "",
-                memories: &mut RuleStores::new(&self.memories.schemas),
-            };
+            let mut host =
+                EventHost { node: self.state.node(), client_id: "", memories: &mut self.memories.for_trial() };
             let Ok(results) = statement.run(&input, &rule.definition.id, &mut host) else {
                 let key = crate::delivery::order_key(client_id.as_bytes());
                 return of(rule.durable_failed_sql_queue()?.replicated_buffer()?, Some(key));

@@ -50,10 +50,7 @@ impl Observer for Certifier {
 
     fn on_event(&mut self, event: &Event<'_>, _: Epoch) {
         let Event::Published { message, .. } = event else { return };
-        let Some(birth) = Topic::parse(message.topic).filter(|it| it.is_birth() && !it.prefix.contains(CERTIFICATES))
-        else {
-            return;
-        };
+        let Some(birth) = Topic::of_birth(message.topic) else { return };
         let topic = &birth.certificate();
         // A lifetime of its own exempts it from `retainer.expiry_interval`.
         let certificate = MessageRef { topic, retain: true, expiry: Some(u32::MAX), publisher: b"", ..**message };
@@ -87,11 +84,11 @@ impl Certifier {
 }
 
 /// True if these settings retain each birth.
-pub fn records_births(settings: &config::Settings) -> bool {
+pub fn keeps_certificates(settings: &config::Settings) -> bool {
     settings.retainer.enabled && settings.modules.loaded.is_on(Certifier::NAME)
 }
 
-/// Deletes all certificates. Once births are not recorded, nobody can tell whether they are the latest.
+/// Deletes all certificates. Once births are not retained, nobody can tell whether they are the latest.
 pub async fn delete_certificates(node: &Node) {
     let mut last = None::<Message>;
     loop {

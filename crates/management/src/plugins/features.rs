@@ -13,13 +13,13 @@ pub(super) fn prepare_nothing<'a>(_: &'a Plugins, _: &'a PluginChange) -> Prepar
 pub(super) fn prepare_retainer<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
     Ok(Box::pin(async {
         admin.node.configure_retainer(&change.after).await;
-        end_recording_of_births(&admin.node, change).await;
+        delete_unkept_certificates(&admin.node, change).await;
     }))
 }
 
-async fn end_recording_of_births(node: &node::Node, change: &PluginChange) {
-    use integration::schemas::{delete_certificates, records_births};
-    if records_births(&change.before) && !records_births(&change.after) {
+async fn delete_unkept_certificates(node: &node::Node, change: &PluginChange) {
+    use integration::schemas::{delete_certificates, keeps_certificates};
+    if keeps_certificates(&change.before) && !keeps_certificates(&change.after) {
         delete_certificates(node).await;
     }
 }
@@ -65,7 +65,7 @@ pub(super) fn prepare_sparkplug<'a>(
     let observer = admin.integration.sparkplug.prepare(&change.after.modules)?;
     Ok(Box::pin(async {
         admin.integration.sparkplug.apply(observer);
-        end_recording_of_births(&admin.node, change).await;
+        delete_unkept_certificates(&admin.node, change).await;
     }))
 }
 

@@ -31,6 +31,12 @@ const OF_ACTIONS: &[MetricDefinition<ActionMetrics>] = &[
     ("action.failed", Counter, "Results that were invalid, rejected or dropped.", |it| single_value(it.queue.failed)),
 ];
 
+#[rustfmt::skip]
+const OF_PAYLOADS: &[MetricDefinition<Snapshot>] = &[
+    ("payload.unknown_values", Counter, "Values that a rule has decoded without their name, content or time.", |it| single_value(it.unknown_values)),
+    ("payload.unrecorded_births", Counter, "Births of Sparkplug that do not decode, or are beyond a limit.", |it| single_value(it.unrecorded_births)),
+];
+
 const OF_RESOURCES: &[MetricDefinition<ResourceStatus>] =
     &[("resource.up", Gauge, "1 if the last check has reached the resource.", |it| single_value(it.is_alive.into()))];
 
@@ -69,11 +75,14 @@ pub struct Snapshot {
     resources: Vec<(Labels, ResourceStatus)>,
     sources: Vec<(Labels, SourceMetrics)>,
     buffers: Vec<(Labels, QueueMetrics)>,
+    unknown_values: u64,
+    unrecorded_births: u64,
 }
 
 impl Snapshot {
-    pub fn take(node: &Node, Integration { engine, delivery, .. }: &Integration) -> Snapshot {
-        let mut all = Snapshot::default();
+    pub fn take(node: &Node, Integration { engine, delivery, schemas, .. }: &Integration) -> Snapshot {
+        let (unknown_values, unrecorded_births) = (schemas.unknown_values(), schemas.unrecorded_births());
+        let mut all = Snapshot { unknown_values, unrecorded_births, ..Snapshot::default() };
         let stored = node.records(Rule::KIND).all();
         for (id, status) in stored.keys().filter_map(|id| Some((id, engine.rule_status(id)?))) {
             let rule = || ("rule", id.to_string());
@@ -90,7 +99,9 @@ impl Snapshot {
         let of_rules = labelled_metrics(OF_RULES, &self.rules).chain(labelled_metrics(OF_ACTIONS, &self.actions));
         let of_resources =
             labelled_metrics(OF_RESOURCES, &self.resources).chain(labelled_metrics(OF_SOURCES, &self.sources));
-        of_rules.chain(of_resources).chain(labelled_metrics(OF_BUFFERS, &self.buffers))
+        let of_payloads =
+            OF_PAYLOADS.iter().map(|&(name, kind, help, value)| Metric::new(name, kind, help, value(self)));
+        of_rules.chain(of_payloads).chain(of_resources).chain(labelled_metrics(OF_BUFFERS, &self.buffers))
     }
 }
 

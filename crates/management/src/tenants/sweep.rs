@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use auth::{AccountKind, Latch, TenantRecord};
-use integration::schemas::SCHEMAS;
+use integration::schemas::{BIRTHS, SCHEMAS};
 use mqtt::tenant;
-use node::Node;
+use node::{Node, RecordKind};
 use protocols::lwm2m::store::name_from_key;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -91,7 +91,11 @@ impl Sweep<'_> {
         sweep.delayed().await?;
         for name in sweep.tenants.clone().keys() {
             sweep.retained(name).await;
-            sweep.topic_ids(name).await?;
+            let topic_ids = sweep.records_of_clients(gateways::TOPIC_IDS, name).await?;
+            if topic_ids > 0 {
+                sweep.found.entry(name.clone()).or_default().gateway_records += topic_ids;
+            }
+            sweep.records_of_clients(BIRTHS, name).await?;
         }
         sweep.registrations().await?;
         sweep.declared().await?;
@@ -184,17 +188,16 @@ impl Sweep<'_> {
         }
     }
 
-    async fn topic_ids(&mut self, name: &str) -> Option<()> {
+    /// Returns the number of a tenant's records of one kind.
+    async fn records_of_clients(&mut self, kind: RecordKind, name: &str) -> Option<u64> {
         let prefix = tenant::qualify(name, "");
-        let mut after: Arc<str> = prefix.as_str().into();
+        let (mut after, mut count) = (Arc::<str>::from(prefix.as_str()), 0);
         loop {
-            let mut ids = self.node.records(gateways::TOPIC_IDS).ids_after(&after, STEP);
+            let mut ids = self.node.records(kind).ids_after(&after, STEP);
             ids.retain(|id| id.starts_with(&prefix));
-            let Some(last) = ids.last() else { return Some(()) };
-            after = last.clone();
-            self.counts(&prefix).gateway_records += ids.len() as u64;
-            let keys = ids.iter().map(|id| gateways::TOPIC_IDS.key(id)).collect();
-            self.remove_records(keys).await?;
+            let Some(last) = ids.last() else { return Some(count) };
+            (after, count) = (last.clone(), count + ids.len() as u64);
+            self.remove_records(ids.iter().map(|id| kind.key(id)).collect()).await?;
         }
     }
 

@@ -75,8 +75,8 @@ pub struct RecordStore {
     lists: Arc<RwLock<Lists>>,
     version: Arc<AtomicU32>,
     of_features: Arc<RwLock<FeatureRecords>>,
-    /// The keys of the records that belong to sessions, from the first to the first one after them.
-    session_keys: [Vec<u8>; 2],
+    /// The beginnings of the keys of the records that clients cause.
+    client_keys: Vec<Vec<u8>>,
     /// New bans since the last [`RecordStore::take_banned`].
     banned: Vec<(Kind, String)>,
     /// Users that were removed since the last [`RecordStore::take_removed_users`].
@@ -92,13 +92,13 @@ pub struct RecordStore {
 }
 
 impl RecordStore {
-    /// Loads the records from disk and calls `seen` with the stamp of each. The records of `session_kind` belong to sessions instead
+    /// Loads the records from disk and calls `seen` with the stamp of each. The records of `client_kinds` belong to clients instead
     /// of operators: they are in no export or backup, and do not count as data when two clusters meet.
     pub fn open(
         store: &Store,
         disk: Disk,
         clock: Arc<Clock>,
-        session_kind: RecordKind,
+        client_kinds: &[RecordKind],
         mut seen: impl FnMut(Stamp),
     ) -> Result<RecordStore, StoreError> {
         let space = store.space("access")?;
@@ -113,7 +113,7 @@ impl RecordStore {
             removed_users: Vec::new(),
             acl_changed: false,
             of_features: Arc::default(),
-            session_keys: [session_kind.key(""), format!("{}\0all\x01", session_kind.0).into_bytes()],
+            client_keys: client_kinds.iter().map(|kind| kind.key("")).collect(),
             changed_kinds: BTreeSet::new(),
             was_wiped: false,
             disk,
@@ -222,12 +222,9 @@ impl RecordStore {
         RecordSnapshot(all)
     }
 
-    /// Returns all records except those that belong to sessions, and the digests of passwords.
+    /// Returns all records except those that clients cause, and the digests of passwords.
     fn operator_records(&self) -> impl Iterator<Item = (&Bytes, &Record)> {
-        let [start, end] = self.session_keys.each_ref().map(Vec::as_slice);
-        let before = self.records.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(start)));
-        let after = self.records.range::<[u8], _>((Bound::Included(end), Bound::Unbounded));
-        before.chain(after).filter(|(key, _)| !Lists::is_digest_key(key))
+        self.records.iter().filter(|(key, _)| self.has_lasting_tombstone(key))
     }
 
     fn tombstones_of(&mut self, key: &[u8]) -> &mut Tombstones {
@@ -318,7 +315,7 @@ impl Records for RecordStore {
     }
 
     fn has_lasting_tombstone(&self, key: &[u8]) -> bool {
-        !key.starts_with(&self.session_keys[0]) && !Lists::is_digest_key(key)
+        !self.client_keys.iter().any(|start| key.starts_with(start)) && !Lists::is_digest_key(key)
     }
 
     fn buckets(&self) -> &BucketDigests {
@@ -336,7 +333,7 @@ mod tests {
 
     fn open(store: &Store, disk: Disk) -> RecordStore {
         let clock = Arc::new(Clock::new(cluster::NodeId([1; 16])));
-        RecordStore::open(store, disk, clock, OF_SESSIONS, |_| {}).expect("opens")
+        RecordStore::open(store, disk, clock, &[OF_SESSIONS], |_| {}).expect("opens")
     }
 
     fn ban(until: u64) -> Vec<u8> {

@@ -5,7 +5,7 @@ mod read;
 mod write;
 
 use prost::encoding::WireType;
-pub(super) use read::decode;
+pub(super) use read::{decode, raw_field};
 use schemas::FieldType;
 pub(super) use write::encode;
 

@@ -2,20 +2,19 @@
 //! the birth is needed and missing, the metric has no such name or value.
 
 mod datatypes;
+mod raw;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flate2::bufread::{GzDecoder, ZlibDecoder};
 use schemas::sparkplug::{Topic, payload_type};
 
-use super::{from_base64, protobuf, read_all};
+use super::protobuf;
 use crate::fault::{Budget, Fault};
 use crate::value::{VALUE_BYTES, Value};
 use datatypes::{add_value, remove_value, unsigned};
+pub use raw::declarations;
 
-/// The `uuid` by which Eclipse Tahu marks a payload whose `body` is another one, compressed.
-const COMPRESSED: &str = "SPBV1.0_COMPRESSED";
 const MEMBERS: &[&str] = &["template_value", "metrics"];
 
 /// The metrics of one birth, or the members of one template in it.
@@ -54,57 +53,56 @@ impl Aliases {
     }
 }
 
-/// Returns the payload, and the number of its metrics that are left without a name or a value.
 pub(crate) fn decode<'r>(
     topic: Option<Topic<'_>>,
     bytes: &'r [u8],
     aliases: impl FnOnce(&str) -> Option<Arc<Aliases>>,
     budget: &mut Budget,
-) -> Result<(Value<'r>, u64), Fault> {
+) -> Result<Value<'r>, Fault> {
     let mut payload = read(bytes, budget)?;
     let birth = topic.filter(|it| !it.is_birth()).and_then(|it| aliases(&it.certificate()));
-    let unknown = complete_all(items(&mut payload, &["metrics"]), birth.as_deref(), budget)?;
-    Ok((payload, unknown))
+    let has_time = payload.get("timestamp").is_some();
+    complete_all(items(&mut payload, &["metrics"]), birth.as_deref(), has_time, budget)?;
+    Ok(payload)
 }
 
 /// Decodes the fields of a payload, and unpacks it if it is compressed.
 fn read<'r>(bytes: &'r [u8], budget: &mut Budget) -> Result<Value<'r>, Fault> {
     let (types, at) = payload_type();
-    let is_compressed = |payload: &Value<'_>| payload.get("uuid").and_then(Value::as_str) == Some(COMPRESSED);
-    let mut payload = protobuf::decode(types, at, bytes, budget)?;
-    if !is_compressed(&payload) {
-        return Ok(payload);
+    let payload = protobuf::decode(types, at, bytes, budget)?;
+    if payload.get("uuid").and_then(Value::as_str) == Some(raw::COMPRESSED)
+        && let Some(unpacked) = raw::unpack(bytes, budget)?
+    {
+        return protobuf::decode(types, at, &unpacked, budget).map(Value::into_owned);
     }
-    let body = from_base64(payload.get("body").unwrap_or(&Value::Missing))?;
-    let algorithm = items(&mut payload, &["metrics"]).iter().find(|it| name(it) == Some(b"algorithm"));
-    let algorithm = algorithm.and_then(|it| it.get("string_value")?.as_str()).unwrap_or("DEFLATE");
-    let unpacked = match &*algorithm.to_ascii_uppercase() {
-        "DEFLATE" => read_all(&mut ZlibDecoder::new(&*body), budget),
-        "GZIP" => read_all(&mut GzDecoder::new(&*body), budget),
-        _ => Err(Fault::new("its algorithm is neither DEFLATE nor GZIP")),
-    };
-    let unpacked = unpacked.map_err(|fault| fault.prefixed_with("the compressed body"))?;
-    let inner = protobuf::decode(types, at, &unpacked, budget)?;
-    if is_compressed(&inner) { Err(Fault::new("the payload is compressed twice")) } else { Ok(inner.into_owned()) }
+    Ok(payload)
 }
 
-/// Returns the number of the metrics that are left without a name or a value.
-fn complete_all(metrics: &mut [Value<'_>], birth: Option<&Aliases>, budget: &mut Budget) -> Result<u64, Fault> {
-    let mut unknown = 0;
+/// `has_time` is true if the payload or a template around the metrics has a timestamp.
+fn complete_all(
+    metrics: &mut [Value<'_>],
+    birth: Option<&Aliases>,
+    has_time: bool,
+    budget: &mut Budget,
+) -> Result<(), Fault> {
     for metric in metrics {
         let of_alias = birth.and_then(|it| it.names.get(&unsigned(metric.get("alias")?)?));
         let name = name(metric).or(of_alias.map(|it| &**it));
         let declared = birth.and_then(|it| it.declared.get(name?));
         let datatype = datatype(metric.get("datatype")).or_else(|| declared?.datatype);
         budget.spend_bytes(name.map_or(0, <[u8]>::len))?;
-        let name = name.map(<[u8]>::to_vec);
-        unknown += u64::from(!add_value(metric, datatype, budget)? || name.is_none());
-        unknown += complete_all(items(metric, MEMBERS), declared.map(|it| &it.members), budget)?;
-        for_each_part(metric, &mut |part, datatype| add_value(part, datatype, budget).map(drop))?;
+        let (name, has_time) = (name.map(<[u8]>::to_vec), has_time || metric.get("timestamp").is_some());
+        let lacks_time = !has_time && metric.get("template_value").is_none();
+        let has_value = add_value(metric, datatype, budget)?;
+        budget.unknown_values += u64::from(!has_value || name.is_none() || lacks_time);
+        complete_all(items(metric, MEMBERS), declared.map(|it| &it.members), has_time, budget)?;
+        for_each_part(metric, &mut |part, datatype| {
+            add_value(part, datatype, budget).map(|has_value| budget.unknown_values += u64::from(!has_value))
+        })?;
         name.into_iter().for_each(|name| set(metric, "name", name.into()));
         datatype.into_iter().for_each(|datatype| set(metric, "datatype", Value::Int(datatype)));
     }
-    Ok(unknown)
+    Ok(())
 }
 
 /// Returns the metrics of a decoded payload as one list. The members of a template stand for it, with their paths as names. A

@@ -19,7 +19,7 @@ rows! {
         |call| Ok(formats::encode(codec(call)?, call.value(2), call.budget)?.into());
     "cbor_decode(bytes)": "The value of CBOR.", "cbor_decode(hexstr2bin('A1616115'))" => r#"{"a":21}"#,
         |call| decode(Codec::Cbor, 0, call);
-    "cbor_encode(x)": "The reverse. A text that is not UTF-8 becomes a byte string.", "bin2hexstr(cbor_encode([qos, 'a']))" => r#""82016161""#,
+    "cbor_encode(x)": "A value as CBOR. All keys are texts, and so is Base64. A text that is not UTF-8 becomes a byte string.", "bin2hexstr(cbor_encode([qos, 'a']))" => r#""82016161""#,
         |call| Ok(cbor::encode(call.value(0)).into());
     "spb_decode(bytes)" [Preparation::Column(Column::Topic)]: "A payload of [Sparkplug B](../guide/payloads.md#sparkplug), with the names of its aliases.",
         "spb_decode(hexstr2bin('120420015078'))" => r#"{"metrics":[{"value":120,"int_value":120,"datatype":1}]}"#, spb_decode;
@@ -41,7 +41,7 @@ fn codec<'r>(call: &Call<'r, '_>) -> Result<Codec<'r>, Fault> {
 }
 
 fn schema_decode<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
-    decode(codec(call)?, 2, call)
+    decode(codec(call)?, 2, call).inspect(|_| count_unknown_values(call))
 }
 
 #[inline]
@@ -53,15 +53,19 @@ fn decode<'r>(codec: Codec<'r>, argument: usize, call: &mut Call<'r, '_>) -> Cal
 }
 
 fn spb_decode<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
-    let (topic, payload) = (call.value(0).as_str(), call.value(1));
-    let (parsed, bytes) = (topic.and_then(Topic::parse), call.bytes(1)?);
+    let (topic, bytes) = (call.value(0).as_str().and_then(Topic::parse), call.bytes(1)?);
+    let payload = call.value(1);
     let aliases = |certificate: &str| call.host.aliases(certificate);
-    let (payload, unknown) = match payload {
-        Value::Text(Cow::Borrowed(bytes)) => sparkplug::decode(parsed, bytes, aliases, call.budget)?,
-        _ => sparkplug::decode(parsed, bytes, aliases, call.budget).map(|(it, unknown)| (it.into_owned(), unknown))?,
+    let decoded = match payload {
+        Value::Text(Cow::Borrowed(bytes)) => sparkplug::decode(topic, bytes, aliases, call.budget),
+        _ => sparkplug::decode(topic, bytes, aliases, call.budget).map(Value::into_owned),
     };
-    if unknown > 0 {
-        call.host.count_unknown_metrics(topic.unwrap_or_default(), unknown);
+    decoded.inspect(|_| count_unknown_values(call))
+}
+
+#[inline]
+fn count_unknown_values(call: &mut Call<'_, '_>) {
+    if let count @ 1.. = std::mem::take(&mut call.budget.unknown_values) {
+        call.host.count_unknown_values(call.value(0).as_str().unwrap_or_default(), count);
     }
-    Ok(payload)
 }

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use schemas::sparkplug::Topic;
+use schemas::{Definition, Format, Registry, Schema};
 
 use super::host::registry;
 use super::{Published, TestHost, check, check_values, value_of};
 use crate::fault::Budget;
 use crate::formats::sparkplug;
 use crate::value::Value;
-use crate::{Aliases, Input, Statement, payload_as_json};
+use crate::{Aliases, Input, Statement, declarations, payload_as_json};
 
 const SOURCE: &str =
     "syntax = 'proto3'; import 'google/protobuf/timestamp.proto'; import 'google/protobuf/struct.proto';
@@ -26,8 +27,12 @@ fn bytes(hex: &str) -> Vec<u8> {
 }
 
 fn with_schema(expression: &str, payload: &[u8]) -> String {
+    with_source(SOURCE, expression, payload)
+}
+
+fn with_source(source: &str, expression: &str, payload: &[u8]) -> String {
     let statement = Statement::compile(&format!("SELECT {expression} AS v FROM t")).unwrap();
-    let (event, schemas) = (Published(payload), registry(SOURCE));
+    let (event, schemas) = (Published(payload), registry(source));
     let mut input = Input::new(&event);
     input.schemas = &schemas;
     match statement.run(&input, "rule:1", &mut TestHost::new()) {
@@ -54,11 +59,47 @@ fn protobuf_is_decoded_without_loss_and_an_error_names_its_field() {
         Uplink 0A1D0A0E0A017412091100000000008035400A0B0A016C120632040A020800 => {"object":{"t":21.5,"l":[null]}}
         Tree 0A03120108 => !the field inner.leaf.signed: a number is damaged
         Choice 1201FF => !the field text: a text is not UTF-8
-        Ints 0A00 => !the field signed: it has another type
+        Ints 0A001007 => {"zigzag":0,"large":7}
+        Lists 1204100508070D00000000 => {"names":{}}
         Ints 7B2261223A317D => !damaged
         Other 00 => !there is no message Other"#;
     check(table, |case| case.split_once(' ').map(|(message, hex)| decoded(message, &bytes(hex))).unwrap());
     check_values("schema_decode('other', payload) => !there is no schema other");
+}
+
+#[test]
+fn proto2_has_defaults_extensions_and_groups() {
+    let source = "package p; enum Mode { OFF = 0; ON = 1; }
+        message Old { optional sint32 period = 1 [default = -60]; optional string unit = 2 [default = 'K']; optional int32 plain = 3;
+            optional Mode mode = 4 [default = ON]; oneof either { int32 a = 5 [default = 1]; } }
+        message Base { required int32 id = 1; extensions 10 to 20; } extend Base { optional string note = 10; }
+        message Grouped { optional group One = 1 { optional int32 a = 2; } repeated group Many = 3 { optional int32 b = 4; } }";
+    let table = r#"
+        Old 1803 => {"unit":"K","plain":3,"period":-60,"mode":"ON"}
+        Old 080012002000 => {"unit":"","period":0,"mode":"OFF"}
+        Old 0D00000000 => {"unit":"K","mode":"ON"}
+        Base 0801520161 => {"id":1,"[p.note]":"a"}
+        Base 0A00 => !the field id: it has another type
+        Grouped 0B10070C1B20011C1B1C => {"one":{"a":7},"many":[{"b":1},{}]}
+        Grouped 0B1007 => !the field one"#;
+    check(table, |case| {
+        let (message, hex) = case.split_once(' ').unwrap();
+        with_source(source, &format!("schema_decode('reading', payload, '{message}')"), &bytes(hex))
+    });
+    for (message, hex) in [("Base", "0801520161"), ("Grouped", "0B10070C1B20011C1B1C")] {
+        let again = format!("schema_encode('reading', schema_decode('reading', payload, '{message}'), '{message}')");
+        assert_eq!(with_source(source, &format!("bin2hexstr({again})"), &bytes(hex)).trim_matches('"'), hex);
+    }
+}
+
+#[test]
+fn a_view_has_the_fields_in_the_order_of_their_numbers() {
+    let source = "syntax = 'proto3'; message M { int32 b = 1; int32 c = 2; map<string, M> a = 3; }";
+    let files = [("m.proto".to_owned(), source.to_owned())].into();
+    let definition = Definition { format: Format::Protobuf, files, message: None, topic: Some("t".into()) };
+    let schemas = Registry([("m".to_owned(), Arc::new(Schema::compile(definition).unwrap()))].into());
+    let shown = payload_as_json(&schemas, "t", &bytes("08011A030A01631A030A0162"), |_| None).unwrap().unwrap();
+    assert_eq!(shown, r#"{"b":1,"c":0,"a":{"b":{"b":0,"c":0,"a":{}},"c":{"b":0,"c":0,"a":{}}}}"#);
 }
 
 #[test]
@@ -127,15 +168,15 @@ fn metrics(json: &str) -> Vec<u8> {
 /// Returns the list of `spb_metrics` as `NAME=VALUE@TIME`, and the number of unknown metrics.
 fn readings(birth: Option<&[u8]>, data: &[u8]) -> (String, u64) {
     let (topic, budget) = (Topic::parse("spBv1.0/g/NDATA/n"), &mut Budget::new(0));
-    let aliases = |_: &str| birth.map(|birth| Arc::new(Aliases::of_birth(birth).unwrap()));
-    let (payload, unknown) = sparkplug::decode(topic, data, aliases, budget).unwrap();
+    let aliases = |_: &str| birth.map(|birth| Arc::new(Aliases::of_birth(&declarations(birth).unwrap()).unwrap()));
+    let payload = sparkplug::decode(topic, data, aliases, budget).unwrap();
     let Value::Array(all) = sparkplug::flatten(payload, budget).unwrap() else { panic!("it is a list") };
     let line = |metric: &Value<'_>| {
         let [name, value, time] = ["name", "value", "timestamp"].map(|key| metric.get(key).map(Value::to_json));
         let time = time.map(|time| format!("@{time}")).unwrap_or_default();
         format!("{}={}{time}", name.unwrap_or_default().trim_matches('"'), value.unwrap_or_default())
     };
-    (Vec::from_iter(all.iter().map(line)).join(" "), unknown)
+    (Vec::from_iter(all.iter().map(line)).join(" "), budget.unknown_values)
 }
 
 #[test]
@@ -149,7 +190,7 @@ fn a_metric_gets_the_name_and_the_type_of_its_birth() {
         };
         payload_as_json(&Default::default(), topic, payload, aliases).map(Result::unwrap)
     };
-    let named = r#"{"metrics":[{"value":-1,"name":"depth","int_value":65535,"datatype":2,"alias":4},{"value":null,"is_null":true,"alias":5}]}"#;
+    let named = r#"{"metrics":[{"name":"depth","alias":4,"datatype":2,"int_value":65535,"value":-1},{"alias":5,"is_null":true,"value":null}]}"#;
     assert_eq!(shown("spBv1.0/g/DDATA/n/d", &data).unwrap(), named);
     assert!(shown("spBv1.0/g/DBIRTH/n/d", &birth).unwrap().contains(r#""value":-7"#));
     assert_eq!(shown("other", &data), None);
@@ -163,7 +204,7 @@ fn members_of_templates_get_their_paths_signs_and_times() {
         {"name": "C", "alias": 1, "datatype": 7, "value": 5},
         {"name": "Motor", "alias": 2, "datatype": 19, "value": {"metrics": [{"name": "C", "alias": 3, "datatype": 3, "value": 5}]}}"#,
     );
-    assert_eq!(readings(None, &birth), ("C=5 Motor/C=5".into(), 0));
+    assert_eq!(readings(None, &birth), ("C=5 Motor/C=5".into(), 3), "three values have no time");
     let data = encoded(
         r#"{"timestamp": 9, "metrics": [{"alias": 1, "int_value": 4294967289}, {"alias": 2, "timestamp": 8, "template_value":
         {"metrics": [{"name": "C", "int_value": 4294967289}, {"alias": 3, "timestamp": 7, "int_value": 4294967288}]}}]}"#,
@@ -190,9 +231,9 @@ fn a_value_is_right_by_its_datatype_or_absent() {
         "datatype": 33, "bytes_value": "YQBiYwA=" => m=["a","bc"]
         "datatype": 23, "bytes_value": "6A==" => m="#;
     check(table, |fields| {
-        let (line, unknown) = readings(None, &metrics(&format!(r#"{{"name": "m", {fields}}}"#)));
-        assert_eq!(unknown, u64::from(line == "m="), "{fields}");
-        line
+        let (line, unknown) = readings(None, &metrics(&format!(r#"{{"name": "m", "timestamp": 1, {fields}}}"#)));
+        assert_eq!(unknown, u64::from(line == "m=@1"), "{fields}");
+        line.replace("@1", "")
     });
 }
 
@@ -262,6 +303,20 @@ fn a_compressed_payload_is_unpacked() {
         (compressed("gzip", "", &data), "the compressed body"),
         (twice, "twice"),
     ] {
+        assert!(declarations(&payload).unwrap_err().to_string().contains(cause), "{cause}");
         assert!(value_of("spb_decode(payload)", payload).contains(cause), "{cause}");
     }
+    let bomb = compressed("gzip", "GZIP", &[0x12, 0].repeat(1 << 20));
+    assert!(declarations(&bomb).unwrap_err().to_string().contains("the limit of memory"));
+}
+
+#[test]
+fn the_declarations_of_a_birth_do_not_depend_on_its_values() {
+    let with = |alias, value| {
+        let member =
+            format!(r#"{{"name": "C", "alias": {alias}, "datatype": 3, "timestamp": {value}, "value": {value}}}"#);
+        declarations(&metrics(&format!(r#"{{"name": "M", "datatype": 19, "value": {{"metrics": [{member}]}}}}"#)))
+            .unwrap()
+    };
+    assert!(with(1, 5) == with(1, 6) && with(1, 5) != with(2, 5));
 }

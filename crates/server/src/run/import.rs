@@ -20,6 +20,7 @@ use serde::Serialize;
 use store::Store;
 
 use super::own_data;
+use super::storage::CLIENT_RECORDS;
 use node::RecordStore;
 use node::delayed::DelayedStore;
 use node::retained::RetainedStore;
@@ -147,8 +148,7 @@ fn store_all(
     let store = Store::open(dir).map_err(text)?;
     let thread = disk::start(store.clone()).map_err(|error| format!("The disk thread: {error}"))?;
     let disk = thread.disk();
-    let mut access =
-        RecordStore::open(&store, disk.clone(), clock.clone(), gateways::TOPIC_IDS, |_| {}).map_err(text)?;
+    let mut access = RecordStore::open(&store, disk.clone(), clock.clone(), CLIENT_RECORDS, |_| {}).map_err(text)?;
     let retainer = settings.retainer.clone();
     let retained =
         RetainedStore::open(&settings.node.data_dir, &store, disk.clone(), clock, retainer, |_| {}).map_err(text)?;

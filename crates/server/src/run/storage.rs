@@ -19,6 +19,9 @@ use node::ready::StartError;
 use node::registrations::RegistrationStore;
 use node::retained::RetainedStore;
 
+/// The kinds of records that clients cause, and no operator.
+pub(super) const CLIENT_RECORDS: &[node::RecordKind] = &[gateways::TOPIC_IDS, integration::schemas::BIRTHS];
+
 pub(super) struct Storage {
     pub clock: Arc<Clock>,
     pub store: Store,
@@ -54,8 +57,7 @@ impl Storage {
         let mut delayed = delayed.map_err(unreadable)?;
         delayed.has_copies = node::replica::is_replication_enabled(settings);
         let delayed = Arc::new(delayed);
-        let access =
-            RecordStore::open(&store, disk.disk(), clock.clone(), gateways::TOPIC_IDS, |stamp| stamps.push(stamp));
+        let access = RecordStore::open(&store, disk.disk(), clock.clone(), CLIENT_RECORDS, |stamp| stamps.push(stamp));
         let mut access = access.map_err(unreadable)?;
         let taken =
             takeover.map(|takeover| takeover.store(&mut access, &mut *retained.write(), &delayed, &disk.disk()));

@@ -28,19 +28,34 @@ struct Reader<'r, 'b> {
 }
 
 impl<'r> Reader<'r, '_> {
-    fn message(&mut self, at: usize, mut rest: &'r [u8], depth: usize) -> Outcome<Value<'r>> {
+    fn message(&mut self, at: usize, bytes: &'r [u8], depth: usize) -> Outcome<Value<'r>> {
         let (message, depth) = (&self.types.all[at], deeper(depth)?);
         self.budget.spend_steps(1 + message.fields.len())?;
         self.budget.spend_bytes(2 * VALUE_BYTES * message.fields.len())?;
         let mut members =
             Members::from_iter(message.fields.iter().map(|it| (it.name.as_bytes().into(), Value::Missing)));
+        if !message.defaults.is_empty() {
+            self.budget.spend_bytes(message.defaults.len())?;
+            self.fields(message, &message.defaults, &mut members, depth)?;
+        }
+        self.fields(message, bytes, &mut members, depth)?;
+        self.finish(message, members, depth)
+    }
+
+    #[inline]
+    fn fields(
+        &mut self,
+        message: &Message,
+        mut rest: &'r [u8],
+        members: &mut Members<'r>,
+        depth: usize,
+    ) -> Outcome<()> {
         // The field that each `oneof` has last got.
         let mut chosen = smallvec::SmallVec::<usize, 4>::new();
         while !rest.is_empty() {
-            let Ok((number, wire)) = decode_key(&mut rest) else { return invalid("it is no Protobuf message") };
+            let (number, wire) = key(&mut rest)?;
             let Some(index) = message.index_of(number) else {
-                let skipped = skip_field(wire, number, &mut rest, DecodeContext::default());
-                skipped.or_else(|_| invalid(&format!("the unknown field {number} is damaged")))?;
+                skip(number, wire, &mut rest)?;
                 continue;
             };
             let field = &message.fields[index];
@@ -52,10 +67,11 @@ impl<'r> Reader<'r, '_> {
             }
             self.field(field, wire, &mut rest, &mut members[index].1, depth).map_err(|it| it.within(&field.name))?;
         }
-        self.finish(message, members, depth)
+        Ok(())
     }
 
-    /// A single message stays bytes until the end, as several of them count as one.
+    /// A single message stays bytes until the end, as several of them count as one. A field that has come with another type than
+    /// that of the schema is null until then, so that it gets no default.
     #[inline]
     fn field(
         &mut self,
@@ -67,13 +83,18 @@ impl<'r> Reader<'r, '_> {
     ) -> Outcome<()> {
         let is_list = matches!(field.shape, Shape::Repeated | Shape::Packed | Shape::Map);
         let is_packed = is_list && wire == WireType::LengthDelimited && wire_type(field.kind) != wire;
-        if wire != wire_type(field.kind) && !is_packed {
-            return invalid("it has another type than the schema says");
+        let body = |rest: &mut &'r [u8]| if field.is_group { group(field.number, rest) } else { delimited(rest) };
+        if !is_packed && wire != if field.is_group { WireType::StartGroup } else { wire_type(field.kind) } {
+            self.budget.unknown_values += 1;
+            if !matches!(slot, Value::Array(_)) {
+                *slot = Value::Null;
+            }
+            return skip(field.number, wire, rest);
         } else if !is_list {
             match (field.kind, slot) {
-                (FieldType::Message(_), Value::Text(earlier)) => earlier.to_mut().extend(delimited(rest)?),
-                (FieldType::Message(_), slot) => *slot = delimited(rest)?.into(),
-                (kind, slot) => *slot = self.value(kind, rest, depth)?,
+                (FieldType::Message(_), Value::Text(earlier)) => earlier.to_mut().extend(body(rest)?),
+                (FieldType::Message(_), slot) => *slot = body(rest)?.into(),
+                (kind, slot) => *slot = self.value(kind, rest)?,
             }
             return Ok(());
         }
@@ -81,20 +102,22 @@ impl<'r> Reader<'r, '_> {
         let mut packed = if is_packed { delimited(rest)? } else { &[] };
         while !packed.is_empty() {
             self.budget.spend_bytes(VALUE_BYTES)?;
-            items.push(self.value(field.kind, &mut packed, depth)?);
+            items.push(self.value(field.kind, &mut packed)?);
         }
         if !is_packed {
             self.budget.spend_bytes(VALUE_BYTES)?;
-            items.push(self.value(field.kind, rest, depth)?);
+            items.push(match field.kind {
+                FieldType::Message(at) => self.message(at, body(rest)?, depth)?,
+                kind => self.value(kind, rest)?,
+            });
         }
         *slot = Value::Array(items);
         Ok(())
     }
 
     #[inline]
-    fn value(&mut self, kind: FieldType, rest: &mut &'r [u8], depth: usize) -> Outcome<Value<'r>> {
+    fn value(&self, kind: FieldType, rest: &mut &'r [u8]) -> Outcome<Value<'r>> {
         let bits = match (kind, wire_type(kind)) {
-            (FieldType::Message(at), _) => return self.message(at, delimited(rest)?, depth),
             (FieldType::String, _) => return text(delimited(rest)?),
             (FieldType::LooseString, _) => return delimited(rest).map(Value::from),
             (FieldType::Bytes, _) => return delimited(rest).map(base64),
@@ -131,6 +154,8 @@ impl<'r> Reader<'r, '_> {
     fn finish(&mut self, message: &Message, mut members: Members<'r>, depth: usize) -> Outcome<Value<'r>> {
         for (field, (_, slot)) in message.fields.iter().zip(&mut members) {
             let finished = match (field.shape, field.kind, &mut *slot) {
+                (Shape::Required, _, Value::Null) => invalid("it has another type than the schema says"),
+                (_, _, Value::Null) => Ok(Value::Missing),
                 (_, FieldType::Message(at), Value::Text(Cow::Borrowed(bytes))) => self.message(at, bytes, depth),
                 (_, FieldType::Message(at), Value::Text(bytes)) => {
                     self.budget.spend_bytes(bytes.len())?;
@@ -170,7 +195,52 @@ fn json_form<'r>(standard: StandardType, members: &mut Members<'r>) -> Option<Va
 fn map_entry(entry: Value<'_>) -> Option<(Text<'_>, Value<'_>)> {
     let Value::Object(mut entry) = entry else { return None };
     let [key, value] = [&b"key"[..], b"value"].map(|name| std::mem::take(entry.entry(name.into())));
-    Some((if let Value::Text(text) = key { text } else { key.to_text().into_owned().into() }, value))
+    match (key, value) {
+        (Value::Missing, _) | (_, Value::Missing) => None,
+        (Value::Text(text), value) => Some((text, value)),
+        (key, value) => Some((key.to_text().into_owned().into(), value)),
+    }
+}
+
+/// One field of a message whose type is not at hand.
+pub(in crate::formats) struct RawField<'r> {
+    pub number: u32,
+    /// With its tag.
+    pub whole: &'r [u8],
+    /// Empty unless the field has a length.
+    pub body: &'r [u8],
+}
+
+pub(in crate::formats) fn raw_field<'r>(rest: &mut &'r [u8]) -> Outcome<RawField<'r>> {
+    let (start, (number, wire)) = (*rest, key(rest)?);
+    let body = if wire == WireType::LengthDelimited {
+        delimited(rest)?
+    } else {
+        skip(number, wire, rest).map(|()| &[][..])?
+    };
+    Ok(RawField { number, whole: &start[..start.len() - rest.len()], body })
+}
+
+/// Returns the fields up to the tag that ends a group.
+fn group<'r>(number: u32, rest: &mut &'r [u8]) -> Outcome<&'r [u8]> {
+    let start = *rest;
+    loop {
+        let body = &start[..start.len() - rest.len()];
+        match key(rest)? {
+            (inner, WireType::EndGroup) if inner == number => return Ok(body),
+            (inner, wire) => skip(inner, wire, rest)?,
+        }
+    }
+}
+
+#[inline]
+fn key(rest: &mut &[u8]) -> Outcome<(u32, WireType)> {
+    decode_key(rest).or_else(|_| invalid("it is no Protobuf message"))
+}
+
+fn skip(number: u32, wire: WireType, rest: &mut &[u8]) -> Outcome<()> {
+    let skipped = skip_field(wire, number, rest, DecodeContext::default());
+    skipped.or_else(|_| invalid(&format!("the unknown field {number} is damaged")))
 }
 
 #[inline]

@@ -81,7 +81,12 @@ impl Writer<'_> {
 
     fn field(&mut self, field: &Field, value: &Value<'_>, depth: usize, out: &mut Vec<u8>) -> Outcome<()> {
         let mut put = |value: &Value<'_>, out: &mut Vec<u8>, has_key: bool| {
-            if has_key {
+            if let (true, FieldType::Message(at)) = (field.is_group, field.kind) {
+                encode_key(field.number, WireType::StartGroup, out);
+                out.extend(self.message(at, value, depth)?);
+                encode_key(field.number, WireType::EndGroup, out);
+                return Ok(());
+            } else if has_key {
                 encode_key(field.number, wire_type(field.kind), out);
             }
             self.value(field.kind, value, depth, out)

@@ -1,0 +1,91 @@
+//! Reads a payload field by field. It builds no values, so its work is a small multiple of its size.
+
+use flate2::bufread::{GzDecoder, ZlibDecoder};
+use prost::encoding::bytes;
+
+use crate::fault::{Budget, Fault};
+use crate::formats::protobuf::raw_field;
+use crate::formats::{Outcome, deeper, read_all};
+
+/// The `uuid` by which Eclipse Tahu marks a payload whose `body` is another one, compressed.
+pub(super) const COMPRESSED: &str = "SPBV1.0_COMPRESSED";
+
+/// The numbers of fields in a payload. A template has its `metrics` at the same number.
+const METRICS: u32 = 2;
+const UUID: u32 = 4;
+const BODY: u32 = 5;
+/// The numbers of fields in a metric.
+const NAME: u32 = 1;
+const ALIAS: u32 = 2;
+const DATATYPE: u32 = 4;
+const STRING_VALUE: u32 = 15;
+const TEMPLATE_VALUE: u32 = 18;
+
+/// Returns a birth with only the names, aliases and datatypes of its metrics and of their members.
+pub fn declarations(birth: &[u8]) -> Result<Vec<u8>, Fault> {
+    let unpacked = unpack(birth, &mut Budget::for_birth(birth.len()))?;
+    declared_in(unpacked.as_deref().unwrap_or(birth), 0).map_err(|fault| fault.into_fault())
+}
+
+/// `parent` is a payload or a template.
+fn declared_in(mut parent: &[u8], depth: usize) -> Outcome<Vec<u8>> {
+    let mut all = Vec::new();
+    while !parent.is_empty() {
+        let (outer, mut kept) = (raw_field(&mut parent)?, Vec::new());
+        let mut metric = if outer.number == METRICS { outer.body } else { &[] };
+        while !metric.is_empty() {
+            let field = raw_field(&mut metric)?;
+            match field.number {
+                NAME | ALIAS | DATATYPE => kept.extend_from_slice(field.whole),
+                TEMPLATE_VALUE => bytes::encode(TEMPLATE_VALUE, &declared_in(field.body, deeper(depth)?)?, &mut kept),
+                _ => {}
+            }
+        }
+        if !kept.is_empty() {
+            bytes::encode(METRICS, &kept, &mut all);
+        }
+    }
+    Ok(all)
+}
+
+/// Returns the payload inside a compressed one, and `None` for another.
+pub(super) fn unpack(payload: &[u8], budget: &mut Budget) -> Result<Option<Vec<u8>>, Fault> {
+    let Some((algorithm, body)) = compressed_parts(payload).map_err(|fault| fault.into_fault())? else {
+        return Ok(None);
+    };
+    let unpacked = match &*algorithm.to_ascii_uppercase() {
+        b"DEFLATE" => read_all(&mut ZlibDecoder::new(body), budget),
+        b"GZIP" => read_all(&mut GzDecoder::new(body), budget),
+        _ => Err(Fault::new("its algorithm is neither DEFLATE nor GZIP")),
+    };
+    let unpacked = unpacked.map_err(|fault| fault.prefixed_with("the compressed body"))?;
+    let is_twice = last(&unpacked, UUID).is_ok_and(|uuid| uuid == COMPRESSED.as_bytes());
+    if is_twice { Err(Fault::new("the payload is compressed twice")) } else { Ok(Some(unpacked)) }
+}
+
+/// Returns the algorithm and the body.
+fn compressed_parts(payload: &[u8]) -> Outcome<Option<(&[u8], &[u8])>> {
+    if last(payload, UUID)? != COMPRESSED.as_bytes() {
+        return Ok(None);
+    }
+    let (mut rest, mut algorithm) = (payload, &b"DEFLATE"[..]);
+    while !rest.is_empty() {
+        let field = raw_field(&mut rest)?;
+        if field.number == METRICS && last(field.body, NAME)? == b"algorithm" {
+            algorithm = last(field.body, STRING_VALUE)?;
+        }
+    }
+    Ok(Some((algorithm, last(payload, BODY)?)))
+}
+
+/// Returns the bytes of the last field with this number, which are empty without one.
+fn last(mut message: &[u8], number: u32) -> Outcome<&[u8]> {
+    let mut found = &[][..];
+    while !message.is_empty() {
+        let field = raw_field(&mut message)?;
+        if field.number == number {
+            found = field.body;
+        }
+    }
+    Ok(found)
+}
