@@ -1,5 +1,6 @@
 //! The gateways of a node: the sockets and threads that drive the machines of `protocols` (ADR 0055).
 
+mod coap_values;
 mod object_files;
 pub mod pipes;
 mod registrations;

@@ -153,6 +153,14 @@ impl Store for ClusterRegistrationStore {
         self.writes.push_back(Some(UnfinishedWrite { key, bytes, done, deadline: Instant::now() + DISK_WAIT }));
     }
 
+    fn has_room_for_commands(&self, record: &Record) -> bool {
+        let (bytes, old) = (record.body.len(), self.stored_bytes(&record.key).unwrap_or(0));
+        let total = self.node.registrations().memory_bytes() + self.unwritten_bytes + bytes;
+        // Commands take only the first half of the store, so that they keep no registration out.
+        let fits = bytes <= old || total <= self.bytes_max / 2;
+        fits && bytes <= RECORD_BYTES_MAX && self.node.disk_bytes_waiting() <= DISK_BACKLOG_MAX
+    }
+
     fn poll_written(&mut self) -> bool {
         let has_ended = |write: &mut QueuedWrite| {
             write

@@ -10,10 +10,11 @@ use node::Node;
 use node::listeners::GatewayListener;
 use protocols::lwm2m::Objects;
 use protocols::seed::Seed;
-use protocols::{coap, lwm2m, sn};
+use protocols::{lwm2m, sn};
 use tokio::sync::{Mutex, oneshot, watch};
 use tokio::task::JoinSet;
 
+use crate::coap_values::CoapGateway;
 use crate::registrations::restorer::{RegistrationRestorer, set_serving};
 use crate::thread::GatewayHandle;
 use crate::topic_ids::{ClusterTopicStore, watch_member_changes};
@@ -121,7 +122,7 @@ impl Gateways {
                 let machine = sn::Gateway::new(options, seed, now).with_store(Box::new(store));
                 GatewayThread::Sn(udp::start(name, node, sockets()?, machine)?)
             }
-            Options::Coap(_) => GatewayThread::Coap(udp::start(name, node, sockets()?, coap::Gateway::new(seed))?),
+            Options::Coap(_) => GatewayThread::Coap(CoapGateway::start(name, node, sockets()?, seed).await?),
             Options::Lwm2m(options) => {
                 let objects = read_objects(&options).await?;
                 let bytes_max = options.max_stored_bytes;
@@ -177,7 +178,7 @@ impl PartialEq for GatewaySetup {
 enum GatewayThread {
     Sn(GatewayHandle<sn::Gateway>),
     Stomp(GatewayHandle<()>),
-    Coap(GatewayHandle<coap::Gateway>),
+    Coap(CoapGateway),
     Lwm2m(Arc<GatewayHandle<lwm2m::Gateway>>, Arc<Objects>, JoinSet<()>),
 }
 

@@ -38,9 +38,12 @@ pub trait Driver: Send + 'static {
 }
 
 enum Command<M> {
-    Ask(Box<dyn FnOnce(&mut M) + Send>),
-    Stop,
+    Ask(Query<M>),
+    /// The query runs after the last input.
+    Stop(Query<M>),
 }
+
+type Query<M> = Box<dyn FnOnce(&mut M) + Send>;
 
 /// The handle of a running gateway thread. The gateway stops when the handle is dropped.
 pub struct GatewayHandle<M> {
@@ -62,14 +65,21 @@ impl<M> GatewayHandle<M> {
 
     /// Ends the sessions, and waits until the thread has closed its sockets.
     pub async fn stop(&self) {
-        self.commands.send(Command::Stop);
+        self.stop_and_ask(|_| ()).await;
+    }
+
+    /// The same, with a query of the last state.
+    pub async fn stop_and_ask<T: Send + 'static>(&self, query: impl FnOnce(&mut M) -> T + Send + 'static) -> Option<T> {
+        let (reply, mut answer) = oneshot::channel();
+        self.commands.send(Command::Stop(Box::new(move |machine| drop(reply.send(query(machine))))));
         self.alive.closed().await;
+        answer.try_recv().ok()
     }
 }
 
 impl<M> Drop for GatewayHandle<M> {
     fn drop(&mut self) {
-        self.commands.send(Command::Stop);
+        self.commands.send(Command::Stop(Box::new(|_| ())));
     }
 }
 
@@ -105,14 +115,17 @@ fn run<D: Driver>(mut driver: D, mut poll: Poll, inbox: &Inbox<Command<D::Machin
         let began = Instant::now();
         now = node.now();
         inbox.take(&mut commands);
-        is_stopping = commands.iter().any(|command| matches!(command, Command::Stop));
+        is_stopping = commands.iter().any(|command| matches!(command, Command::Stop(_)));
         let turn = AssertUnwindSafe(|| {
             driver.pipes().begin_iteration();
             has_more = driver.run_turn(&events, poll.registry(), now);
             for command in commands.drain(..) {
                 match command {
                     Command::Ask(query) => query(driver.machine()),
-                    Command::Stop => driver.stop(now),
+                    Command::Stop(query) => {
+                        driver.stop(now);
+                        query(driver.machine());
+                    }
                 }
             }
         });

@@ -111,7 +111,7 @@ fn cut_repeated_and_oversized_datagrams_publish_nothing() {
 }
 
 #[test]
-fn values_stay_within_the_mount_point_that_the_broker_has_chosen() {
+fn values_stay_within_the_mount_point_that_the_broker_has_chosen_also_after_a_restart() {
     let mut node = Node::new();
     enable(&node, PLUGIN, "coap.zone = external");
     node.set("zone.external.mountpoint", "%c/");
@@ -120,4 +120,14 @@ fn values_stay_within_the_mount_point_that_the_broker_has_chosen() {
     assert_eq!(ask(&device, "PUT ps/door?c=d&u=acme", b"open"), 201);
     assert_eq!(ask(&device, "GET ps/door?c=d&u=bolt", b""), 404);
     assert_eq!(ask(&device, "GET ps/door?c=d&u=acme", b""), 205);
+
+    let read = |query: &str| device.ask(&request(&format!("GET ps/door?c=d&{query}"), b""));
+    until("the value is saved", || node.root.join("data/coap.values").exists());
+    node.kill();
+    node.start();
+    assert!(read("u=acme").ends_with(b"\xffopen") && read("u=bolt")[1] == 0x84);
+    assert_eq!(ask(&device, "PUT ps/door?c=d&u=acme", b"shut"), 204);
+    node.stop();
+    node.start();
+    assert!(read("u=acme").ends_with(b"\xffshut"));
 }

@@ -111,6 +111,37 @@ fn a_registration_and_its_observation_survive_a_crash_and_a_stop() {
 }
 
 #[test]
+fn the_commands_of_a_sleeping_device_survive_a_stop_and_the_loss_of_a_node() {
+    let mut nodes = cluster_with(2, |node| enable(node, PLUGIN, ""));
+    let meter = Meter::registered("meter", &nodes[0]);
+    assert_eq!(meter.ask(&nodes[0], &request("POST rd/meter?b=UQ", b""))[1], 0x44);
+    let wakes_and_gets = |node: &Node, resource: u8| {
+        assert_eq!(meter.ask(node, &request("POST rd/meter?b=UQ", b""))[1], 0x44);
+        let mut got = None;
+        until("the command comes", || {
+            got = meter.receive(|it| it[1] == 1);
+            got.is_some()
+        });
+        let (get, from) = got.unwrap();
+        assert!(get.windows(3).any(|it| it == [b'0', 1, resource]), "{get:?}");
+        meter.answer(&get, from);
+    };
+    for (resource, end, next) in [(b'1', Node::stop as fn(&mut Node), 0), (b'2', Node::kill, 1)] {
+        let command = format!(r#"{{"msgType":"read","data":{{"path":"/3/0/{}"}}}}"#, char::from(resource));
+        nodes[0].client("sender").publish("lwm2m/meter/dn", &command, 1);
+        // The gateway and the other node get their input in order, so a later record shows that the command is stored.
+        let last = Meter::registered(["first", "second"][next], &nodes[0]);
+        until("the other node has the records", || last.update(&nodes[1]) == 0x44);
+        end(&mut nodes[0]);
+        if next == 0 {
+            nodes[0].start();
+        }
+        wakes_and_gets(&nodes[next], resource);
+        assert_eq!(meter.ask(&nodes[next], &request("POST rd/meter?b=UQ", b""))[1], 0x44);
+    }
+}
+
+#[test]
 fn another_node_stands_in_for_a_lost_one_and_gives_silent_devices_back() {
     let mut nodes = cluster_with(2, |node| enable(node, PLUGIN, ""));
     let [eager, waiting, silent] = ["eager", "waiting", "silent"].map(|name| Meter::registered(name, &nodes[0]));

@@ -7,4 +7,4 @@ mod gateway;
 pub mod message;
 pub mod retransmission;
 
-pub use gateway::Gateway;
+pub use gateway::{Gateway, ValuesSnapshot};

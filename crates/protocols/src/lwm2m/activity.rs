@@ -107,7 +107,7 @@ impl DeviceActivity {
     pub fn expire(&mut self, turn: &mut DeviceEnvironment) {
         if turn.endpoint.expires_at <= turn.now {
             turn.shared.storage.remove_expired_record(turn.session, &turn.endpoint.name);
-            turn.endpoint.phase = RegistrationPhase::Ended(EndReason::TimedOut);
+            (self.queue.stored, turn.endpoint.phase) = (0, RegistrationPhase::Ended(EndReason::TimedOut));
             return;
         }
         self.upload.take_if(|upload| upload.until <= turn.now);

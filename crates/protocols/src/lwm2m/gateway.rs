@@ -120,8 +120,8 @@ impl Machine for Gateway {
                 if let Some(heir) = self.activity(session).and_then(|activity| activity.successor) {
                     self.transfer_queued_commands(session, heir, now, fx);
                 }
-                self.remove_device_with(session, refusal_for_reason(reason), now, fx, |turn| {
-                    update_record_on_session_end(reason, turn)
+                self.remove_device_with(session, refusal_for_reason(reason), now, fx, |activity, turn| {
+                    update_record_on_session_end(reason, activity, turn)
                 });
             }
             Event::Unsubscribed { .. } | Event::Pong | Event::Capacity => {}
@@ -391,8 +391,10 @@ impl Gateway {
         self.devices.index_by_name(session);
         self.run_device(session, now, fx, |activity, turn| {
             let mount = turn.shared.mounts.get(&session).map_or("", |mount| mount);
-            if activity.inherited_mount.take().is_some_and(|earlier| *earlier != *mount) {
-                activity.queue.abandon(turn);
+            match activity.inherited_mount.take() {
+                Some(earlier) if *earlier != *mount => activity.queue.abandon(turn),
+                Some(_) => {}
+                None => activity.queue.inherit(saving::stored_commands_for_new_registration(turn)),
             }
             turn.endpoint.phase = RegistrationPhase::Admitted;
             turn.update_address(&peer);
@@ -423,7 +425,7 @@ impl Gateway {
 
     /// Removes a device. If the device still waits for its login, it gets the refusal as its response.
     fn remove_device(&mut self, session: SessionId, refused: RequestRefusal, now: Now, fx: &mut dyn Effects) {
-        self.remove_device_with(session, refused, now, fx, |_| {});
+        self.remove_device_with(session, refused, now, fx, |_, _| {});
     }
 
     fn remove_device_with(
@@ -432,7 +434,7 @@ impl Gateway {
         (code, cause): RequestRefusal,
         now: Now,
         fx: &mut dyn Effects,
-        last: impl FnOnce(&mut DeviceEnvironment),
+        last: impl FnOnce(&DeviceActivity, &mut DeviceEnvironment),
     ) {
         if self.restorations.contains(session) {
             self.handle_failed_restoration(session, (code, cause), now, fx);
@@ -442,8 +444,8 @@ impl Gateway {
             self.shared.log_refusal(cause, endpoint_name(&request), &peer, now);
             fx.send(&peer, &request.header.response(code).encode());
         }
-        self.run_device(session, now, fx, |_, turn| {
-            last(turn);
+        self.run_device(session, now, fx, |activity, turn| {
+            last(activity, turn);
             turn.endpoint.phase = RegistrationPhase::Ended(EndReason::Lost);
         });
     }
@@ -509,13 +511,13 @@ fn request_path(request: &Message) -> Vec<&str> {
 
 /// Updates the stored registration after the broker has ended the session. The record is removed if an operator ended it, or
 /// access is denied.
-fn update_record_on_session_end(reason: Reason, turn: &mut DeviceEnvironment) {
+fn update_record_on_session_end(reason: Reason, activity: &DeviceActivity, turn: &mut DeviceEnvironment) {
     if turn.endpoint.phase != RegistrationPhase::Registered {
         return;
     }
     if reason == Reason::AdministrativeAction || refusal_for_reason(reason).0 == code::FORBIDDEN {
         turn.shared.storage.schedule_removal();
-    } else if turn.endpoint.has_moved && reason != Reason::SessionTakenOver {
+    } else if (turn.endpoint.has_moved || activity.queue.has_unstored()) && reason != Reason::SessionTakenOver {
         turn.shared.storage.schedule_write();
     }
 }

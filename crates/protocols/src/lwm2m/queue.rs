@@ -12,11 +12,16 @@ use super::command::Command;
 use super::inflight::Inflight;
 use super::order::{CommandFailure, PreparedCommand};
 use super::path::segments;
+use super::snapshot::{StoredCommand, pack_command, unpack_command};
 use super::turn::{DeviceEnvironment, RegistrationPhase};
 
 /// Minimum time between two commands in queue mode, and between two requests of `auto_observe`.
 const PACE_MS: u64 = 100;
 const AUTO_OBSERVE_DELAY_MS: u64 = 2_000;
+/// A command that only waits for earlier commands is stored after this time. Most have left by then.
+const STORE_DELAY_MS: u64 = 1_000;
+/// Maximum size of the stored commands of a device. Each change writes all of them to all nodes.
+const STORED_BYTES_MAX: usize = 128 << 10;
 const AUTOMATIC_ORDERS_MAX: usize = 1_024;
 /// A sentinel time which means that the next automatic observation waits for the device's next message.
 const AT_CONTACT: Now = Now(u64::MAX);
@@ -30,6 +35,10 @@ pub struct CommandQueue {
     released: usize,
     /// The number of commands at the front of the queue that were already waiting when the device last failed to answer.
     overdue: usize,
+    /// The number of commands at the front of the queue that are in the stored registration.
+    pub stored: usize,
+    /// The time at which the other commands are stored.
+    store_at: Option<Now>,
     next_at: Now,
     /// The time of the next automatic observation, and its position in the object list.
     auto_observe: Option<(Now, usize)>,
@@ -62,7 +71,57 @@ impl CommandQueue {
         self.waiting.push_back(QueuedCommand { order: Arc::new(order), expires_at, is_retained: message.retain });
         if !turn.endpoint.registration.is_queue_mode || turn.now < turn.endpoint.awake_until {
             self.released = self.waiting.len();
+            self.store_at.get_or_insert(turn.now.plus(STORE_DELAY_MS));
+        } else {
+            self.store_at = Some(turn.now);
         }
+    }
+
+    /// Reads the commands of a stored registration that ends at `ends_at`.
+    pub fn from_stored(commands: Vec<StoredCommand>, ends_at: Now) -> CommandQueue {
+        let unpack = |(json, origin, is_retained, expiry): StoredCommand| {
+            let expires_at = expiry.map(|ms| Now(ends_at.0.saturating_add_signed(ms)));
+            Some(QueuedCommand { order: Arc::new(unpack_command(&json, origin)?), expires_at, is_retained })
+        };
+        let waiting: VecDeque<_> = commands.into_iter().filter_map(unpack).collect();
+        CommandQueue { bytes: waiting.iter().map(|it| it.order.bytes()).sum(), waiting, ..CommandQueue::default() }
+    }
+
+    /// Puts the stored commands of a restored device first. A device without queue mode gets them at once.
+    pub fn restore(&mut self, stored: CommandQueue, turn: &DeviceEnvironment) {
+        (self.stored, self.bytes) = (stored.waiting.len(), self.bytes + stored.bytes);
+        stored.waiting.into_iter().rev().for_each(|command| self.waiting.push_front(command));
+        self.released = if turn.endpoint.registration.is_queue_mode { 0 } else { self.waiting.len() };
+    }
+
+    /// Returns the first commands, as many as a registration that ends at `ends_at` may store.
+    pub fn pack(&mut self, ends_at: Now) -> Vec<StoredCommand> {
+        self.store_at = None;
+        let mut bytes = 0;
+        let pack = |QueuedCommand { order, expires_at, is_retained }: &QueuedCommand| {
+            bytes += order.command.bytes() + order.origin.as_ref().map_or(0, |(topic, _)| topic.len());
+            let (json, origin) = (bytes <= STORED_BYTES_MAX).then(|| pack_command(order))?;
+            Some((json, origin, *is_retained, expires_at.map(|at| at.0.wrapping_sub(ends_at.0).cast_signed())))
+        };
+        self.waiting.iter().map_while(pack).collect()
+    }
+
+    pub fn has_unstored(&self) -> bool {
+        self.store_at.is_some() && self.stored < self.waiting.len()
+    }
+
+    /// Has new commands stored if that is due, or returns the time for it. The commands of a burst share a write.
+    pub fn store_if_due(&mut self, turn: &mut DeviceEnvironment) -> Option<Now> {
+        let (storage, is_registered) = (&mut turn.shared.storage, turn.endpoint.phase == RegistrationPhase::Registered);
+        self.store_at = self.store_at.filter(|_| self.has_unstored() && is_registered);
+        if self.store_at? > turn.now {
+            return self.store_at;
+        }
+        if storage.is_busy() || storage.is_writing(turn.session) {
+            return Some(turn.now.plus(PACE_MS));
+        }
+        storage.schedule_write();
+        None
     }
 
     /// Puts the commands of an earlier registration first, except retained commands, which the broker delivers again by
@@ -92,15 +151,20 @@ impl CommandQueue {
         }
         // Drops all overdue commands at once. With one timeout after another, the last would run hours too late.
         for _ in 0..self.overdue {
-            if let Some(QueuedCommand { order, .. }) = self.pop() {
+            if let Some(QueuedCommand { order, .. }) = self.pop(turn) {
                 turn.drop_prepared_command(&order, CommandFailure::TIMED_OUT);
             }
         }
         self.overdue = self.waiting.len();
     }
 
-    fn pop(&mut self) -> Option<QueuedCommand> {
+    /// A stored command leaves the store before it is sent, so that no restart sends it again.
+    fn pop(&mut self, turn: &mut DeviceEnvironment) -> Option<QueuedCommand> {
         let first = self.waiting.pop_front()?;
+        if self.stored > 0 {
+            self.stored -= 1;
+            turn.shared.storage.schedule_write();
+        }
         self.bytes -= first.order.bytes();
         (self.released, self.overdue) = (self.released.saturating_sub(1), self.overdue.saturating_sub(1));
         Some(first)
@@ -133,7 +197,7 @@ impl CommandQueue {
         while self.released > 0
             && self.next_at <= turn.now
             && inflight.has_capacity()
-            && let Some(QueuedCommand { order, expires_at, .. }) = self.pop()
+            && let Some(QueuedCommand { order, expires_at, .. }) = self.pop(turn)
         {
             if expires_at.is_some_and(|at| at < turn.now) {
                 turn.drop_prepared_command(&order, CommandFailure::EXPIRED);
@@ -152,9 +216,10 @@ impl CommandQueue {
         times.into_iter().flatten().filter(|at| *at > turn.now).min()
     }
 
-    /// Gives up all commands.
+    /// Gives up all commands. The stored ones are not lost, as they wait for the next session of the device.
     pub fn abandon(&mut self, turn: &mut DeviceEnvironment) {
-        for waiting in std::mem::take(self).waiting {
+        let CommandQueue { waiting, stored, .. } = std::mem::take(self);
+        for waiting in waiting.into_iter().skip(stored) {
             turn.drop_prepared_command(&waiting.order, CommandFailure::ENDED);
         }
     }

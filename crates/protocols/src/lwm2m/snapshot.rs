@@ -1,4 +1,5 @@
-//! The body of a stored registration: a format version byte, and a CBOR array.
+//! The body of a stored registration: a format version byte, and a CBOR array. Waiting commands follow as a second array,
+//! which release 0.6 does not read (ADR 0184).
 
 use std::net::{IpAddr, SocketAddr};
 use std::num::{NonZeroU32, NonZeroU64};
@@ -24,9 +25,13 @@ type StoredDtlsState = (bool, Option<(NonZeroU64, String, Value)>);
 type StoredRegistration = (String, String, u32, bool);
 /// The token, the command as JSON, and the topic and the QoS of the MQTT message that carried the command.
 pub type StoredObservation = (u64, String, Option<(String, u8)>);
+/// The command as JSON, the topic and the QoS of its message, its retain flag, and the milliseconds from the end of the
+/// registration to its expiry.
+pub type StoredCommand = (String, Option<(String, u8)>, bool, Option<i64>);
 type SnapshotFields = (StoredAddresses, StoredDtlsState, StoredRegistration, Option<usize>, Vec<StoredObservation>);
 
 /// The state of a device that is stored, and so survives a restart of its gateway.
+#[derive(Clone)]
 pub struct Snapshot {
     /// The device's address. After decoding, the `via` and the association number of the peer are only placeholders.
     pub peer: Peer,
@@ -37,11 +42,14 @@ pub struct Snapshot {
     /// The position in the object list at which `lwm2m.auto_observe` continues.
     pub auto_observe: Option<usize>,
     pub observations: Vec<StoredObservation>,
+    /// The mount point of the session that has got the commands.
+    pub mount: String,
+    pub commands: Vec<StoredCommand>,
 }
 
 impl Snapshot {
     pub fn encode(self) -> Vec<u8> {
-        let Snapshot { peer, local, first_ip, proof, registration, auto_observe, observations } = self;
+        let Snapshot { peer, local, first_ip, proof, registration, auto_observe, observations, mount, commands } = self;
         let Registration { parameters, links, lifetime, is_queue_mode } = registration;
         let credential = peer.credential.zip(proof).map(|(hash, it)| (hash, it.name, Value::Bytes(it.bytes)));
         let fields: SnapshotFields = (
@@ -53,11 +61,16 @@ impl Snapshot {
         );
         let mut body = vec![FORMAT];
         ciborium::into_writer(&fields, &mut body).expect("a vector takes all bytes");
+        if !commands.is_empty() {
+            ciborium::into_writer(&(mount, commands), &mut body).expect("a vector takes all bytes");
+        }
         body
     }
 
     pub fn decode(body: &[u8]) -> Option<Snapshot> {
-        let fields: SnapshotFields = ciborium::from_reader(body.strip_prefix(&[FORMAT])?).ok()?;
+        let mut rest = body.strip_prefix(&[FORMAT])?;
+        let fields: SnapshotFields = ciborium::from_reader(&mut rest).ok()?;
+        let (mount, commands) = ciborium::from_reader(rest).unwrap_or_default();
         let ((address, local, first_ip), (is_secure, credential), texts, auto_observe, observations) = fields;
         let (parameters, links, lifetime, is_queue_mode) = texts;
         let (credential, proof) = match credential {
@@ -73,6 +86,8 @@ impl Snapshot {
             registration: Registration { parameters: parameters.into(), links: links.into(), lifetime, is_queue_mode },
             auto_observe,
             observations,
+            mount,
+            commands,
         })
     }
 
@@ -82,12 +97,20 @@ impl Snapshot {
 }
 
 pub fn pack_observation(token: Token, order: &PreparedCommand) -> Option<StoredObservation> {
-    let origin = order.origin.as_ref().map(|(topic, qos)| (topic.to_string(), *qos as u8));
-    Some((u64::from_be_bytes(*token.as_bytes().first_chunk()?), order.command.json(), origin))
+    let (json, origin) = pack_command(order);
+    Some((u64::from_be_bytes(*token.as_bytes().first_chunk()?), json, origin))
 }
 
 pub fn unpack_observation((token, json, origin): StoredObservation) -> Option<(Token, PreparedCommand)> {
+    Some((token.to_be_bytes().into(), unpack_command(&json, origin)?))
+}
+
+pub fn pack_command(order: &PreparedCommand) -> (String, Option<(String, u8)>) {
+    (order.command.json(), order.origin.as_ref().map(|(topic, qos)| (topic.to_string(), *qos as u8)))
+}
+
+pub fn unpack_command(json: &str, origin: Option<(String, u8)>) -> Option<PreparedCommand> {
     let (command, request) = Command::parse(json.as_bytes()).ok()?;
     let origin = origin.map(|(topic, qos)| (topic.into(), QoS::from_bits(qos).unwrap_or(QoS::AtMostOnce)));
-    Some((token.to_be_bytes().into(), PreparedCommand { command, request, origin }))
+    Some(PreparedCommand { command, request, origin })
 }

@@ -104,6 +104,10 @@ impl Storage {
         self.store.as_ref().is_some_and(|store| store.is_busy())
     }
 
+    pub fn is_writing(&self, session: SessionId) -> bool {
+        self.latest.contains_key(&session)
+    }
+
     /// Sends a datagram, or keeps it until the writes of its device have ended.
     pub fn send(&mut self, session: SessionId, to: &Peer, datagram: &[u8], fx: &mut dyn Effects) {
         let held = match (&mut self.change, self.latest.get(&session)) {

@@ -19,6 +19,9 @@ pub trait Store: Send {
     /// Begins to replace or remove a record. If the store is full, it removes the record instead, and raises an alarm.
     fn write(&mut self, key: String, record: Option<Record>);
 
+    /// False if the store is too full for the waiting commands in this record, or if they make it too large.
+    fn has_room_for_commands(&self, record: &Record) -> bool;
+
     /// Returns true once for each finished write, in the order of the writes.
     fn poll_written(&mut self) -> bool;
 
@@ -53,7 +56,7 @@ pub struct Record {
     pub address: u32,
     /// The version of the record, set by the store. A later write has a higher number.
     pub written: u64,
-    /// The registration and its observations.
+    /// The registration, its observations and its waiting commands.
     pub body: Vec<u8>,
 }
 

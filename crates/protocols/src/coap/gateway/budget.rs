@@ -20,7 +20,11 @@ impl Budget {
     /// Reserves bytes for a client that has `held` bytes already. Fails if that is more than an eighth of the budget.
     pub fn try_reserve(&self, bytes: usize, held: usize) -> Option<BudgetLease> {
         let limit = if held + bytes <= MODEST_BYTES { self.bytes_max } else { self.bytes_max / 4 * 3 };
-        if held > self.bytes_max / 8 || self.used() + bytes > limit {
+        self.reserve_within(bytes, limit).filter(|_| held <= self.bytes_max / 8)
+    }
+
+    fn reserve_within(&self, bytes: usize, limit: usize) -> Option<BudgetLease> {
+        if self.used() + bytes > limit {
             return None;
         }
         self.used.fetch_add(bytes, Relaxed);
@@ -59,10 +63,19 @@ pub struct Body {
 
 impl Body {
     pub fn new(topic: &str, payload: &[u8], budget: &Budget, held: usize) -> Option<Arc<Body>> {
-        // The topic is counted twice: the queue or map that holds the body has its own entry, often with the topic as the
-        // key.
-        let lease = budget.try_reserve(256 + 2 * topic.len() + payload.len(), held)?;
+        let lease = budget.try_reserve(Body::bytes_for(topic, payload), held)?;
         Some(Arc::new(Body { topic: topic.into(), payload: payload.into(), lease }))
+    }
+
+    /// A saved body has passed the limits of its client before, so only the whole budget counts.
+    pub fn restored(topic: &str, payload: &[u8], budget: &Budget) -> Option<Arc<Body>> {
+        let lease = budget.reserve_within(Body::bytes_for(topic, payload), budget.bytes_max)?;
+        Some(Arc::new(Body { topic: topic.into(), payload: payload.into(), lease }))
+    }
+
+    /// The topic is counted twice: the queue or map that holds the body has its own entry, often with the topic as the key.
+    fn bytes_for(topic: &str, payload: &[u8]) -> usize {
+        256 + 2 * topic.len() + payload.len()
     }
 }
 

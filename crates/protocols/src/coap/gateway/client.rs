@@ -183,7 +183,7 @@ impl Client {
             Event::Connected { mountpoint, .. } => {
                 self.is_connected = true;
                 let since = mqtt::tenant::of(mountpoint).and_then(|tenant| turn.fx.tenant_created_at(tenant));
-                self.scope = if mountpoint.is_empty() { 0 } else { turn.shared.seed.hash_one((mountpoint, since)) | 1 };
+                self.scope = turn.shared.values.scope_of(mountpoint, since);
             }
             Event::Message(message) => {
                 let owner = self.value_owner();

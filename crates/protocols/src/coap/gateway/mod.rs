@@ -17,7 +17,7 @@ mod values;
 use std::hash::Hash;
 
 use hashbrown::HashTable;
-use mqtt::Now;
+use mqtt::{Epoch, Now};
 use siphasher::sip128::{Hasher128, SipHasher13};
 use slab::Slab;
 
@@ -30,6 +30,7 @@ use crate::timers::Timers;
 use client::{Client, Identity, Input};
 use exchange::{Exchange, LINK_FORMAT, Resource};
 use turn::{ClientEnvironment, GatewayTables};
+pub use values::ValuesSnapshot;
 
 const TIMERS_PER_CALL: usize = 1024;
 
@@ -52,6 +53,16 @@ impl Gateway {
             timers: Timers::default(),
             shared: GatewayTables::new(seed),
         }
+    }
+
+    /// Takes the values of `/ps` that an earlier gateway has saved. Returns false if some cannot be read.
+    pub fn load_values(&mut self, saved: &[u8], now: Now, epoch: Epoch) -> bool {
+        self.shared.values.load(saved, now, epoch).is_some()
+    }
+
+    /// Returns the values of `/ps`, if they have changed since the snapshot with this version. The loaded ones have version 0.
+    pub fn values_after(&self, version: u64) -> Option<ValuesSnapshot> {
+        self.shared.values.snapshot_after(version)
     }
 
     /// Passes a request to its client, or returns an immediate response or an error response code.

@@ -193,7 +193,8 @@ impl ResourceOperations<'_> {
         turn: &mut ClientEnvironment<'_>,
     ) -> Result<Box<Value>, u8> {
         let body = turn.shared.values.reserve(self.owner, topic, payload, turn.now).ok_or(code::UNAVAILABLE)?;
-        Ok(Box::new(Value { body, format, max_age: exchange.max_age, stored_at: turn.now, owner: self.owner }))
+        let expires_at = turn.now.plus(u64::from(exchange.max_age) * 1000);
+        Ok(Box::new(Value { body, format, max_age: exchange.max_age, expires_at, owner: self.owner }))
     }
 
     fn authorize_next_delete(&self, text: &str, after: &str, turn: &mut ClientEnvironment<'_>) -> ExchangeProgress {

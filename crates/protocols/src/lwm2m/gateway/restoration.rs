@@ -10,12 +10,12 @@ use crate::coap::code;
 use crate::coap::message::{self, Message, Token};
 use crate::coap::retransmission::EXCHANGE_LIFETIME_MS;
 use crate::datagram::{Effects, Machine, Peer};
-use crate::lwm2m::identity;
 use crate::lwm2m::registration::RequestRefusal;
 use crate::lwm2m::snapshot::Snapshot;
 use crate::lwm2m::storage::RecordVersion;
 use crate::lwm2m::store::{Query, key_prefix, name_from_key, record_key, stable_hash};
 use crate::lwm2m::turn::{ContactLevel, DeviceEnvironment, Endpoint, RegistrationPhase, tag_from_token};
+use crate::lwm2m::{identity, saving};
 use crate::session::{Login, SessionId};
 
 /// Maximum number of datagrams that wait for the login of one device, and maximum bytes of such datagrams for all devices.
@@ -265,7 +265,7 @@ impl Gateway {
                 && self.devices.find_by_name(name).is_none()
                 && self.shared.registrations.has_capacity(&body.registration)
         });
-        let Some((record, body)) = stored else {
+        let Some((record, mut body)) = stored else {
             return self.remove_device(session, refusal_for_reason(Reason::ServerBusy), now, fx);
         };
         // Commands must not go to another device that has got the same address and port since.
@@ -276,11 +276,13 @@ impl Gateway {
         self.devices.index_by_name(session);
         self.shared.storage.unheard.insert(session, RecordVersion::from_record(&record));
         self.run_device(session, now, fx, |activity, turn| {
+            let commands = saving::take_commands(&record, &mut body, turn);
             let endpoint = &mut *turn.endpoint;
             (endpoint.phase, endpoint.owns_address) = (RegistrationPhase::Registered, owns_address);
             endpoint.expires_at = now.plus(record.left_ms);
             turn.shared.registrations.replace(&mut endpoint.registration, body.registration);
             activity.inflight.observations.restore(body.observations, turn);
+            activity.queue.restore(commands, turn);
             activity.queue.resume_auto_observe(body.auto_observe, turn);
             if let Some(peer) = handshake {
                 move_to_new_association(&peer, turn);

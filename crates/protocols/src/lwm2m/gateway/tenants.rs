@@ -45,7 +45,7 @@ impl Gateway {
         };
         if let Some(former) = former {
             let refusal = (code::NOT_FOUND, "the device belongs to another tenant now");
-            self.remove_device_with(former, refusal, now, fx, |turn| turn.shared.storage.schedule_removal());
+            self.remove_device_with(former, refusal, now, fx, |_, turn| turn.shared.storage.schedule_removal());
         }
         if let Some(device) = self.devices.get_mut(session) {
             device.endpoint.name = name;

@@ -6,6 +6,9 @@ use super::store::Cluster;
 use super::*;
 use crate::lwm2m::store::{Record, record_key};
 
+/// A new registration in queue mode.
+const NEW: &str = "rd?ep=d&lwm2m=1.1&Q";
+
 /// The device `d` has registered on node 1, and has an observation with this token.
 fn registered(query: &str) -> (Cluster, World, Token) {
     let cluster = Cluster::default();
@@ -277,5 +280,106 @@ fn a_record_of_format_1_is_read_and_a_damaged_one_is_ignored() {
         let mut world = cluster.start(1, Lwm2m::default());
         world.restore(&cluster);
         assert_eq!(world.names().len(), usize::from(length == body.len()));
+    }
+}
+
+/// The device `d` sleeps, and reads of these paths wait for it.
+fn with_waiting_reads(paths: &[&str]) -> (Cluster, World) {
+    let cluster = Cluster::default();
+    let mut world = cluster.start(1, Lwm2m::default());
+    assert_eq!(world.post("rd?ep=d&lwm2m=1.1&Q", "</3/0>"), CREATED);
+    for path in paths {
+        let [] = world.command("read", path);
+    }
+    (cluster, world)
+}
+
+/// Wakes the device by a request, answers all commands, and returns their paths.
+fn commands_after(world: &mut World, uri: &str) -> Vec<String> {
+    let request = world.request(POST, uri);
+    world.deliver(&request);
+    let mut commands = world.received().split_off(1);
+    for answered in 0.. {
+        let Some(answer) = commands.get(answered).map(|command| content(command, "1")) else { break };
+        world.deliver(&answer);
+        commands.extend(world.received());
+        commands.extend(world.wait(100));
+    }
+    paths(&commands)
+}
+
+#[test]
+fn waiting_commands_reach_their_device_once_through_any_later_gateway() {
+    for (home, restores, uri) in [(1, true, "rd/d"), (2, false, "rd/d"), (1, true, NEW), (2, false, NEW)] {
+        let (cluster, _) = with_waiting_reads(&["/3/0/1", "/3/0/2"]);
+        let mut world = cluster.start(home, Lwm2m::default());
+        if restores {
+            world.restore(&cluster);
+            assert!(world.wait(5_000).is_empty());
+        }
+        world.peer.port += 1;
+        assert_eq!(commands_after(&mut world, uri), ["3/0/1", "3/0/2"], "{home} {uri}");
+        assert!(world.losses.is_empty() && commands_after(&mut cluster.start(1, Lwm2m::default()), "rd/d").is_empty());
+    }
+}
+
+#[test]
+fn a_command_is_sent_only_when_the_store_has_forgotten_it() {
+    let (cluster, mut world) = with_waiting_reads(&["/3/0/1", "/3/0/2"]);
+    let update = world.request(POST, "rd/d");
+    let [_, first] = world.send(&update);
+    assert_eq!(commands_after(&mut cluster.start(2, Lwm2m::default()), "rd/d"), ["3/0/2"]);
+    cluster.state().is_slow = true;
+    let [] = world.send(&content(&first, "1"));
+    assert!(world.wait(500).is_empty());
+    cluster.state().is_slow = false;
+    assert_eq!(paths(&world.wait(1)), ["3/0/2"]);
+}
+
+#[test]
+fn a_burst_of_commands_shares_writes_and_a_stop_stores_the_rest() {
+    let (cluster, mut world) = with_waiting_reads(&[]);
+    let writes = cluster.state().writes;
+    (0..50).for_each(|number| world.publish(&json!({"msgType": "read", "data": {"path": format!("/3/0/{number}")}})));
+    world.event(world.session, Event::Ended(Reason::ServerShuttingDown));
+    world.step();
+    assert_eq!((cluster.state().writes - writes, world.losses.len()), (2, 0));
+    assert_eq!(commands_after(&mut cluster.start(1, Lwm2m::default()), "rd/d").len(), 50);
+}
+
+#[test]
+fn stored_commands_expire_and_pass_to_no_other_mount_point_and_end_with_a_kick() {
+    let (cluster, mut world) = with_waiting_reads(&["/3/0/1"]);
+    let mut list = Vec::new();
+    mqtt::Property::MessageExpiry(5).write(&mut list);
+    let reboot = publication(r#"{"msgType":"execute","data":{"path":"/3/0/4"}}"#);
+    let properties = mqtt::Properties::from_trusted_bytes(&list);
+    world.event(world.session, Event::Message(mqtt::packet::Publish { properties, ..reboot }));
+    let records = cluster.state().records.clone();
+    for (mountpoint, down_ms, uri, sent) in
+        [("", 4_000, "rd/d", 2), ("", 6_000, "rd/d", 1), ("other/", 0, "rd/d", 0), ("other/", 0, NEW, 0)]
+    {
+        cluster.state().records = records.clone();
+        cluster.state().records.values_mut().for_each(|record| record.left_ms -= down_ms);
+        let mut later = World { mountpoint, ..cluster.start(1, Lwm2m::default()) };
+        assert_eq!((commands_after(&mut later, uri).len(), later.losses.len()), (sent, 2 - sent), "{down_ms} {uri}");
+    }
+    world.event(world.session, Event::Ended(Reason::AdministrativeAction));
+    world.step();
+    assert_eq!((world.losses.len(), cluster.state().records.len()), (2, 0));
+}
+
+#[test]
+fn commands_without_room_in_the_store_wait_in_memory_and_the_registration_stays() {
+    for is_store_full in [true, false] {
+        let (cluster, mut world) = with_waiting_reads(&["/3/0/1"]);
+        let bytes = cluster.state().records[&record_key("d")].body.len();
+        cluster.state().bytes_max = is_store_full.then_some(bytes);
+        world.write(&"x".repeat(if is_store_full { 1 } else { 200_000 }));
+        assert!(world.wait(1_000).is_empty() && world.losses.is_empty());
+        world.event(world.session, Event::Ended(Reason::ServerShuttingDown));
+        world.step();
+        assert_eq!(world.losses.len(), 1);
+        assert_eq!(commands_after(&mut cluster.start(1, Lwm2m::default()), "rd/d"), ["3/0/1"]);
     }
 }

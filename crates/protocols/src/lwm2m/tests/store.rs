@@ -12,6 +12,8 @@ pub struct State {
     pub writes: u64,
     /// No write ends while this is set.
     pub is_slow: bool,
+    /// With this size a record has no room for further commands.
+    pub bytes_max: Option<usize>,
     pub mismatches: Vec<String>,
 }
 
@@ -57,6 +59,10 @@ impl Store for Node {
         (state.writes, self.unwritten) = (state.writes + 1, self.unwritten + 1);
         state.records.remove(&key);
         state.records.extend(record.map(|record| (key, Record { written: state.writes, ..record })));
+    }
+
+    fn has_room_for_commands(&self, record: &Record) -> bool {
+        self.cluster.state().bytes_max.is_none_or(|max| record.body.len() <= max)
     }
 
     fn poll_written(&mut self) -> bool {

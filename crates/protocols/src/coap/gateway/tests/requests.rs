@@ -183,3 +183,26 @@ fn a_client_with_a_mount_point_and_no_password_logs_in_anew_at_another_ip_addres
 fn an_idle_observer_is_small() {
     assert!(size_of::<Client>() + size_of::<observation::Observation>() <= 232);
 }
+
+#[test]
+fn saved_values_keep_their_format_and_age_and_a_deleted_one_stays_away() {
+    let mut world = World::new();
+    assert!(world.gateway.values_after(0).is_none());
+    for (topic, max_age) in [("ps/long", 100), ("ps/short", 5), ("ps/gone", 100)] {
+        assert_eq!(world.code(put(topic, b"on").with_number(MaxAge, max_age)), CREATED);
+    }
+    assert_eq!(world.code(request(DELETE, "ps/gone")), DELETED);
+    let snapshot = world.gateway.values_after(0).unwrap();
+    assert!(world.gateway.values_after(snapshot.version).is_none());
+    let saved = snapshot.encode(world.now, Epoch(1_000_000));
+
+    let mut later = World { gateway: Gateway::new(Seed([8; 16])), ..World::new() };
+    assert!(later.gateway.load_values(&saved, later.now, Epoch(1_030_000)));
+    let [long, short] = ["ps/long", "ps/short"].map(|topic| later.ask(request(GET, topic)));
+    assert_eq!((long.payload(), long.option_number(MaxAge), long.content_format()), (&b"on"[..], Some(70), Some(42)));
+    assert_eq!((short.header.code, short.payload()), (CONTENT, &b""[..]));
+    assert_eq!(later.code(request(GET, "ps/gone")), NOT_FOUND);
+    let scope = |world: &World, since| world.gateway.shared.values.scope_of("a/", since);
+    assert!(scope(&later, Some(1)) == scope(&world, Some(1)) && scope(&later, Some(1)) != scope(&later, Some(2)));
+    assert!(!Gateway::new(Seed([8; 16])).load_values(&saved[..saved.len() - 1], later.now, Epoch(0)));
+}
