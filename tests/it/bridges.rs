@@ -105,8 +105,7 @@ fn a_topic_that_goes_both_ways_arrives_once_on_each_side() {
     for mode in
         ["proto_ver = mqttv3", "proto_ver = mqttv4", "bridge_mode = true", "proto_ver = mqttv5; bridge_mode = true"]
     {
-        // In a kept session, Mosquitto leaves a subscription the options that an earlier mode has given it.
-        reload(&node, &lines("b", node.port(6), &format!("{BOTH_WAYS}; clean_start = true; {mode}")));
+        reload(&node, &lines("b", node.port(6), &format!("{BOTH_WAYS}; {mode}")));
         each_arrives_once(&mut sides, mode);
         // An equal message of the other side is no echo.
         for side in [0, 1] {

@@ -102,6 +102,12 @@ impl Client {
         self.update_desired_state(|wanted| wanted.former = filters);
     }
 
+    /// The same for filters that were subscribed with other options. A wanted one is unsubscribed and subscribed again, as
+    /// Mosquitto changes only the QoS of an existing subscription.
+    pub fn set_outdated_filters(&self, filters: BTreeSet<String>) {
+        self.update_desired_state(|wanted| (wanted.former, wanted.are_former_outdated) = (filters, true));
+    }
+
     /// Sets whether the client unsubscribes a filter that it does not know when a message arrives through that filter.
     pub fn set_removes_unknown_filters(&self, removes: bool) {
         if self.wanted.borrow().as_ref().is_some_and(|wanted| wanted.removes_strays != removes) {

@@ -21,6 +21,8 @@ pub type Subscriptions = BTreeMap<String, SubscriptionOptions>;
 pub(super) struct DesiredSubscriptions {
     pub subscriptions: Subscriptions,
     pub former: BTreeSet<String>,
+    /// True if the former filters were subscribed with other options.
+    pub are_former_outdated: bool,
     pub removes_strays: bool,
 }
 

@@ -20,6 +20,8 @@ const HEAD_BYTES_MAX: usize = 5 + 2 + 65_535 + 2;
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of subscription changes in flight. With a slow broker, more would delay the acknowledgements of messages.
 const CHANGES_MAX: usize = 256;
+/// The UNSUBSCRIBE before a renewed subscription has the packet identifier of its SUBSCRIBE plus this number.
+const RENEWAL_OFFSET: u16 = CHANGES_MAX as u16;
 
 /// The broker's answer for each subscribed filter: `Ok`, or the reason why it was refused.
 pub type SubscribeResults = BTreeMap<String, Result<(), String>>;
@@ -50,6 +52,8 @@ pub(super) struct Session {
     subscribed: Subscriptions,
     /// The filters left by an earlier client that have already been added to `subscribed`.
     former: BTreeSet<String>,
+    /// The filters that the broker may still have with the options of an earlier client.
+    outdated: BTreeSet<String>,
     removes_strays: bool,
     conn: ConnectionState,
 }
@@ -89,6 +93,7 @@ impl Session {
             answer_ms,
             subscribed: Subscriptions::new(),
             former: BTreeSet::new(),
+            outdated: BTreeSet::new(),
             removes_strays: false,
             conn: ConnectionState::default(),
         }
@@ -105,12 +110,14 @@ impl Session {
     }
 
     /// Queues the changes between the desired subscriptions and those that the broker has confirmed on this connection.
-    pub fn subscribe(
-        &mut self,
-        DesiredSubscriptions { subscriptions: wanted, former, removes_strays }: &DesiredSubscriptions,
-    ) {
+    pub fn subscribe(&mut self, desired: &DesiredSubscriptions) {
+        let DesiredSubscriptions { subscriptions: wanted, former, are_former_outdated, removes_strays } = desired;
         for filter in former.difference(&self.former) {
             self.subscribed.entry(filter.clone()).or_default();
+            if *are_former_outdated {
+                self.outdated.insert(filter.clone());
+                self.conn.grants.remove(filter);
+            }
         }
         (self.former, self.removes_strays) = (former.clone(), *removes_strays);
         let conn = &mut self.conn;
@@ -205,8 +212,11 @@ impl Session {
             }
             Packet::Unsuback(unsuback) => {
                 let filter = self.take_answered_filter(unsuback.packet_id)?;
-                self.subscribed.remove(&filter);
-                self.conn.grants.remove(&filter);
+                self.outdated.remove(&filter);
+                if unsuback.packet_id <= MESSAGE_ID_MAX + RENEWAL_OFFSET {
+                    self.subscribed.remove(&filter);
+                    self.conn.grants.remove(&filter);
+                }
             }
             Packet::Pingresp => {
                 self.conn.pinged = None;
@@ -301,6 +311,11 @@ impl Session {
             .forget_subscriptions(&ended.filter_map(|(filter, _)| identifier_for_filter(filter)).collect());
         for (id, (filter, options)) in (MESSAGE_ID_MAX + 1..=u16::MAX).zip(changes) {
             if let Some(all) = options {
+                // Both packets leave together, because the broker queues nothing between them.
+                if self.outdated.contains(&filter) {
+                    Unsubscribe::encode_with_filters(version, id + RENEWAL_OFFSET, &[&filter], &mut self.out);
+                    self.conn.requests.insert(id + RENEWAL_OFFSET, filter.clone());
+                }
                 let options =
                     if version.is_v5() { all } else { SubscriptionOptions { qos: all.qos, ..Default::default() } };
                 let mut list = Vec::new();

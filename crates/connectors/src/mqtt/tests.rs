@@ -328,6 +328,18 @@ fn filters_of_an_earlier_client_are_unsubscribed() {
 }
 
 #[test]
+fn a_filter_with_outdated_options_is_renewed_once() {
+    let mut session = Session::new(&options(), 20_000, 0);
+    let wanted = DesiredSubscriptions { former: ["t".to_owned()].into(), are_former_outdated: true, ..wanted(&["t"]) };
+    session.subscribe(&wanted);
+    assert_eq!(session.after(&[]), "Unsubscribe, Subscribe");
+    session.after(&[0xb0, 4, 0xeb, 0x61, 0, 0, 0x90, 4, 0xea, 0x61, 0, 0]);
+    assert_eq!(session.take_subscribe_results(), Some([("t".to_owned(), Ok(()))].into()));
+    session.subscribe(&wanted);
+    assert_eq!(session.after(&[]), "");
+}
+
+#[test]
 fn a_broker_is_drained_by_a_ping_during_which_its_window_stays_empty() {
     let mut session = Session::with(&[]);
     let consume = |session: &mut Session| {

@@ -170,12 +170,17 @@ fn subscribe(client: &Client, receiver: &BridgeReceiver, all: &Subscriptions) {
 
 async fn run(client: Arc<Client>, setup: BridgeSetup, services: BridgeServices, is_down: Arc<AtomicBool>) {
     let watching = watch_connection(&client, &setup.name, &services, &is_down);
+    let Some(subscribed) = load_remote_filters(&setup, &services.node).await else { return watching.await };
+    tokio::join!(subscribed.sync_with_client(&client), watching);
+}
+
+/// Returns `None` for a bridge that keeps no session.
+pub(super) async fn load_remote_filters(setup: &BridgeSetup, node: &Node) -> Option<RemoteFilterFile> {
     if setup.options.clean_start {
-        return watching.await;
+        return None;
     }
     let name = format!("bridge.mqtt.{}", setup.name);
-    let subscribed = RemoteFilterFile::load(&services.node, &name, &setup.subscriptions).await;
-    tokio::join!(subscribed.sync_with_client(&client), watching);
+    Some(RemoteFilterFile::load(node, &name, &setup.options, &setup.subscriptions).await)
 }
 
 /// Connects to the remote broker, and keeps the alarm of the bridge up to date.

@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::election::{BridgeRole, Election, Poll, StartMarker, poll_peers};
-use super::link::{BridgeConnection, BridgeServices};
+use super::link::{BridgeConnection, BridgeServices, load_remote_filters};
 use super::retained::RestoringSink;
 use super::setup::{BridgeSetup, Connections};
 use super::status::BridgeState;
@@ -95,6 +95,8 @@ impl SharedConnection {
         let node = &self.services.node;
         let (mut election, mut marker) = (Election::new(node.name(), &self.setup.name), StartMarker::new(node));
         let needs_marker = self.setup.connections == Connections::One { waits_for_cluster: true };
+        // A standby node records the subscriptions too, because it may be the active node after their next change.
+        load_remote_filters(&self.setup, node).await;
         let mut last_cluster = None;
         loop {
             let survey = async {
