@@ -231,3 +231,20 @@ fn a_stop_keeps_the_records_in_memory_from_their_fallback() {
     receiver.gets(&["200 POST /memory", "tea"]);
     assert_eq!(receiver.accepted().len(), 1);
 }
+
+#[test]
+fn only_flockmq_fails_to_delete_an_unknown_name() {
+    let node = started();
+    data(&node, "POST rules", json!({"id": "x", "rawsql": "SELECT * FROM t", "actions": []}));
+    let receiver = Receiver::start();
+    data(&node, "POST resources", json!({"id": "x", "type": "web_hook", "config": {"url": receiver.url}}));
+    node.ctl(&["mgmt", "insert", "x", "X"]).ok();
+    for (group, path) in [("rules", "rules"), ("resources", "resources"), ("mgmt", "apps")] {
+        let command = [group, "delete", "x"];
+        node.flockmq(&command).ok();
+        let again = node.flockmq(&command);
+        assert!(again.code == 1 && again.err.to_lowercase().contains("there is no"), "{again:?}");
+        assert_eq!(node.ctl(&command).ok(), "ok");
+        assert_eq!(api(&node, &format!("DELETE {path}/x"), Value::Null), json!({"code": 0}));
+    }
+}

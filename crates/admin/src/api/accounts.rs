@@ -180,8 +180,11 @@ async fn update_application(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn delete_application(admin: &Admin, request: Request) -> Result<Answer> {
-    admin.accounts.remove(AccountKind::Application, &request.path_part("appid")).await?;
-    Answer::ok()
+    let id = request.path_part("appid");
+    let is_known = admin.accounts.find(AccountKind::Application, &id).is_some();
+    // The removal is written in any case, as another node may have an application that has not arrived here.
+    admin.accounts.remove(AccountKind::Application, &id).await?;
+    if is_known { Answer::ok() } else { Err(Refusal::not_found(format!("there is no application {id}"))) }
 }
 
 async fn users(admin: &Admin, _: Request) -> Result<Answer> {

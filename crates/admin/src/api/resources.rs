@@ -160,7 +160,8 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     actions.for_each(|action| draft.remove::<SharedAction>(&action.id));
     draft.remove::<Resource>(&id);
     commit(admin, draft, request.consent()).await?;
-    Answer::ok()
+    let is_known = tables.resources.by_id.contains_key(&id);
+    if is_known { Answer::ok() } else { Err(Refusal::not_found(format!("there is no resource {id}"))) }
 }
 
 /// Applies the request's fields to a resource, and checks it. Also returns warnings.

@@ -127,10 +127,11 @@ async fn save(admin: &Admin, mut draft: Draft, fields: &Fields<'_>, rule: Rule, 
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
-    let mut draft = Draft::begin(&admin.rules, Origin::ApiV4).await?;
-    draft.remove::<Rule>(&request.path_part("id"));
+    let (id, mut draft) = (request.path_part("id"), Draft::begin(&admin.rules, Origin::ApiV4).await?);
+    let is_known = draft.before.rules.by_id.contains_key(&id);
+    draft.remove::<Rule>(&id);
     commit(admin, draft, request.consent()).await?;
-    Answer::ok()
+    if is_known { Answer::ok() } else { Err(Refusal::not_found(format!("there is no rule {id}"))) }
 }
 
 async fn show(admin: &Admin, request: Request) -> Result<Answer> {

@@ -34,7 +34,9 @@ pub(super) const COMMANDS: &[Command] = &[
     update("mgmt secret <AppId> <Secret>", "Change the secret of an application"),
     update("mgmt role <AppId> <Role>", "Make it a viewer, operator or administrator"),
     update("mgmt update <AppId> <Status>", "Admit the application with true, lock it with false"),
-    command("mgmt delete <AppId>", "Remove an application").delete("apps/{AppId}"),
+    command("mgmt delete <AppId>", "Remove an application")
+        .delete("apps/{AppId}")
+        .run(|call| call.run_lenient_deletion()),
     add_user("admins add <Username> <Password>", "Add a user of the dashboard"),
     add_user("admins add <Username> <Password> <Tags>", "Add a user of the dashboard with a remark"),
     command("admins passwd <Username> <Password>", "Change the password of a user")

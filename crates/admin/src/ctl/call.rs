@@ -64,6 +64,16 @@ impl CommandCall<'_> {
         self.show(answer.pointer(self.command.part).ok_or_else(Failure::not_found)?)
     }
 
+    /// Runs a deletion that `emqx_ctl` confirms also for an unknown name, as EMQ X 4.4 does.
+    pub fn run_lenient_deletion(&mut self) -> Outcome {
+        match self.run_request() {
+            Err(Failure::Refused(refused)) if refused.error == "not_found" && self.program != Program::Flockmq => {
+                self.show(&Value::Null)
+            }
+            outcome => outcome,
+        }
+    }
+
     /// Sends the request of the row, and returns the data of the answer.
     pub fn send<T: DeserializeOwned>(&mut self) -> Result<T, Failure> {
         let (path, body) = self.request()?;

@@ -44,7 +44,9 @@ pub(super) const COMMANDS: &[Command] = &[
         ])
         .put("rules/{RuleId}")
         .text("Rule {id} updated"),
-    command("rules delete <RuleId>", "Delete a rule. Its waiting records are still sent").delete("rules/{RuleId}"),
+    command("rules delete <RuleId>", "Delete a rule. Its waiting records are still sent")
+        .delete("rules/{RuleId}")
+        .run(|call| call.run_lenient_deletion()),
     command("rules dead-letters <RuleId>", "List the records that a receiver has refused")
         .list("rules/{RuleId}/dead_letters")
         .columns(DEAD_LETTERS),
@@ -84,6 +86,7 @@ pub(super) const COMMANDS: &[Command] = &[
         .missing("Cannot found {ResourceId}"),
     change("resources delete <ResourceId>", "Delete a resource that no enabled rule uses")
         .delete("resources/{ResourceId}")
+        .run(|call| call.run_lenient_deletion())
         .refusal("Cannot delete resource as {cause}"),
     change("resources update <ResourceId>", "Change a resource, also while rules use it")
         .options(&[CONFIG, DESCRIPTION])

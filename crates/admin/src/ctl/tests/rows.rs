@@ -190,6 +190,7 @@ fn the_reference_page_lists_all_commands() {
          Only `flockmq` has `apply` and `dump`. With `--json` the output is one JSON document with the fields of the REST API. \
          A failure is an object with `error` and `message`.\n\
          The exit status is 0 for success and `Ignore.`, and 1 for failures, `Not Found.` and a `doctor` that found a fault.\n\
+         Under `emqx_ctl`, `rules delete`, `resources delete` and `mgmt delete` end with 0 for an unknown name, as in EMQ X 4.4.\n\
          Each command that changes something takes `--yes` or `-y`, which allows the losses that its refusal names.\n\n\
          | command | description |\n|---|---|\n",
     );
