@@ -186,6 +186,18 @@ fn backups_are_made_on_a_schedule_and_only_they_are_deleted() {
 }
 
 #[test]
+fn a_scheduled_backup_restores_retained_messages() {
+    let (mut old, mut new) = (Node::new(), Node::new());
+    old.start().client("writer").retain("kept", "yes");
+    old.ctl(&["conf", "set", "backup.interval=1d"]).ok();
+    let find = || files(&old).into_iter().find(|name| name.starts_with("emqx-backup-"));
+    until("the backup is there", || find().is_some());
+    let backup = old.root.join("data/backup").join(find().unwrap());
+    new.start().ctl(&["data", "import", backup.to_str().unwrap()]).ok();
+    assert_eq!(new.retained(), ["kept"]);
+}
+
+#[test]
 fn applications_of_a_file_are_created_again_at_each_start() {
     let mut node = Node::new();
     let conf = node.root.join("etc/plugins/emqx_management.conf");

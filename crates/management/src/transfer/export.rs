@@ -37,7 +37,7 @@ impl Job {
     /// Writes a scheduled backup, and deletes all but the latest `keep` backups.
     pub(super) fn back_up(&self, keep: usize) -> io::Result<()> {
         let (at, extent) = (now_secs(), Extent::Cluster(Accounts::Included));
-        self.exports.create(&exports::backup_name(at), at, |out| self.write(out, extent, at, false))?;
+        self.exports.create(&exports::backup_name(at), at, |out| self.write(out, extent, at, true))?;
         let backups = self.exports.backups();
         backups.iter().rev().skip(keep).try_for_each(|old| self.exports.delete(&old.name).map(drop))
     }
