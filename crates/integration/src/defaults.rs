@@ -5,6 +5,9 @@ use crate::form::{Field, Params, STRICT};
 use crate::sinks::{http, sql};
 use crate::{catalog, former};
 
+/// A source has templates only if it has one of these parameters.
+pub const TEMPLATES_OF_SOURCES: [&str; 2] = ["topic_mapping", "local_topic"];
+
 /// A definition with parameters.
 pub trait HasParams {
     /// Calls `change` for the parameters of the resource, or of each action.
@@ -35,6 +38,12 @@ impl HasParams for SharedAction {
 impl HasParams for Resource {
     fn for_each_params(&mut self, change: &mut dyn FnMut(&mut Params, &[Field])) {
         change(&mut self.config, resource_fields(&self.type_name));
+    }
+
+    fn keep_former_texts(&mut self) {
+        if TEMPLATES_OF_SOURCES.iter().any(|name| self.config.0.get(*name).is_some_and(|value| value != "")) {
+            self.config.0.entry(STRICT.name).or_insert(false.into());
+        }
     }
 }
 

@@ -17,6 +17,7 @@ mod gate;
 mod hand_over;
 mod holds;
 mod inbox;
+mod letters;
 mod metrics;
 mod options;
 mod queue;
@@ -51,6 +52,7 @@ pub use futures_util::future::BoxFuture;
 use gate::Peers;
 pub use gate::{OldestStamps, OrderingGate, StampTiming};
 pub use hand_over::HandOver;
+use letters::StoredLetters;
 pub use metrics::{Delays, QueueMetrics};
 use options::QueueSetup;
 pub use options::{MEMORY_BYTES_DEFAULT, OnFailure, QueueOptions, Storage};
@@ -246,6 +248,11 @@ impl Delivery {
             shared.has_ended.send_replace(true);
         });
         Ok(queue)
+    }
+
+    /// True if a queue of this name has left dead letters on disk.
+    pub(crate) fn has_stored_letters(&self, name: &str) -> bool {
+        StoredLetters::directory(&self.0.buffers.join(options::directory_name(name))).exists()
     }
 
     /// Deletes the buffers in the Raft log whose names pass a test, and returns the number of their records and dead letters.

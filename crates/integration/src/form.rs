@@ -62,6 +62,12 @@ pub const STRICT: Field = Field::new("strict_values", FieldKind::Flag, ["Only re
     ["A missing value is `null` in JSON, and makes a dead letter in any other text. With false it is the text `undefined`, as in EMQ X.",
      "缺失的值在 JSON 中写为 `null`，在其他文本中则产生死信。设为 false 时与 EMQ X 相同，写为文本 `undefined`。"]).default("true").advanced();
 
+/// The same field of a source. It has no dead letters, unless a rule publishes its messages.
+#[rustfmt::skip]
+pub const STRICT_SOURCE: Field = Field::new(STRICT.name, FieldKind::Flag, STRICT.title,
+    ["A missing value is `null` in JSON. In any other text the message fails, and is not published. With false it is the text `undefined`.",
+     "缺失的值在 JSON 中写为 `null`；在其他文本中则该消息失败，不会被发布。设为 false 时写为文本 `undefined`。"]).default("true").advanced();
+
 impl Field {
     pub const fn new(name: &'static str, kind: FieldKind, title: Label, description: Label) -> Field {
         Field { name, kind, title, description, default: None, is_required: false, is_advanced: false }

@@ -85,9 +85,9 @@ impl PropertyList {
         property.write(&mut self.bytes);
     }
 
-    /// Adds one of [`PROPERTY_NAMES`], unless its value is missing.
+    /// Adds one of [`PROPERTY_NAMES`], unless its value is missing or `null`.
     pub fn add(&mut self, name: &str, value: &Value<'_>) {
-        if *value == Value::Missing {
+        if matches!(value, Value::Missing | Value::Null) {
             return;
         }
         let bytes = value.to_text();
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn values_that_mqtt_forbids_are_left_out() {
-        let json = br#"{"Payload-Format-Indicator": 2, "Response-Topic": "a/#", "Content-Type": "text/plain",
+        let json = br#"{"Payload-Format-Indicator": 2, "Response-Topic": "a/#", "Correlation-Data": null, "Content-Type": "text/plain",
             "Message-Expiry-Interval": "60", "User-Property": {"n": 7, "bad": "\u0000"}}"#;
         let list = PropertyList::from_object(&Value::from_json(json).unwrap());
         let expected = [Property::ContentType("text/plain"), Property::User(("n", "7"))];

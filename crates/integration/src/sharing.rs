@@ -162,7 +162,7 @@ impl Resource {
             "user_properties": "${pub_props.'User-Property'}",
             "mqtt_properties": Value::Object(crate::message_fields::PROPERTY_NAMES.iter().map(property).collect()),
             "dialect": Dialect::Extended.name(),
-            "strict_values": false,
+            "strict_values": self.config.is_strict(),
         });
         let action = Action {
             id: "local".into(),

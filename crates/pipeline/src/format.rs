@@ -1,4 +1,4 @@
-//! Record format 1: a record or a dead letter in the Raft log. Numbers are big endian.
+//! Record format 1: a record or a dead letter in the Raft log, and a dead letter on disk. Numbers are big endian.
 //!
 //! ```text
 //! 1 · key (8) · length of the data (4) · length of the fallback (4) · data · fallback · of a dead letter: time (8) · error
@@ -21,7 +21,8 @@ pub fn encode_header(key: u64, data: &[u8], fallback: &[u8]) -> [u8; 17] {
     head
 }
 
-pub(crate) fn encode_dead_letter(Record { key, data, fallback, .. }: &Record, time: Epoch, error: &str) -> Vec<u8> {
+/// Encodes a record with the time and the cause of its rejection.
+pub fn encode_dead_letter(Record { key, data, fallback, .. }: &Record, time: Epoch, error: &str) -> Vec<u8> {
     let error: String = error.chars().take(ERROR_MAX).collect();
     [&encode_header(*key, data, fallback)[..], data, fallback, &time.0.to_be_bytes(), error.as_bytes()].concat()
 }

@@ -101,7 +101,10 @@ impl DeadLetterOverflow {
         let records = match answer {
             BufferAnswer::Read(reading) => reading.records,
             BufferAnswer::Applied(deleted) => return (Vec::new(), deleted),
-            BufferAnswer::Unavailable | BufferAnswer::Regrouped | BufferAnswer::Declared(_) => {
+            BufferAnswer::Unavailable
+            | BufferAnswer::Regrouped
+            | BufferAnswer::Declared(_)
+            | BufferAnswer::Names(_) => {
                 self.has_failed = true;
                 Vec::new()
             }

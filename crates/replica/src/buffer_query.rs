@@ -1,5 +1,6 @@
 //! Queries that the consumer of a sink buffer sends to the replica of its node, and their answers (ADR 0043).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use consensus::Bytes;
@@ -34,6 +35,8 @@ pub enum BufferOperation {
     Close(Arc<Buffer>),
     /// Deletes the buffers whose names pass the test.
     Delete(BufferSelector),
+    /// Lists the names of the buffers that have records or dead letters.
+    List,
     /// A query about dead letters. Only the node with [`BufferStatus::is_reporter`] returns dead letters, except for
     /// [`DeadLetterQuery::Beyond`].
     DeadLetters(Arc<Buffer>, DeadLetterQuery),
@@ -89,6 +92,7 @@ pub enum BufferAnswer {
     /// The change was applied to this many records or dead letters.
     Applied(u64),
     Read(BufferReadResult),
+    Names(BTreeSet<String>),
     Declared(streams::log::Answer),
 }
 

@@ -179,6 +179,7 @@ impl Replica {
             }
             operation if self.is_guest() => return self.forward_buffer_query(query, operation, now),
             BufferOperation::Survey(buffer, from) => return self.answer_survey_query(Asker::Own(query), &buffer, from),
+            BufferOperation::List => return self.consumers.answers.push((query, list_names(self.buffer_sessions()))),
             BufferOperation::Delete(is_wanted) => encode_deletions(self.buffer_sessions(), &*is_wanted, &mut requests),
             BufferOperation::DeadLetters(buffer, what) => {
                 let Some(count) = self.query_dead_letters(Asker::Own(query), &buffer, what, &mut requests) else {
@@ -443,6 +444,11 @@ pub(crate) fn share_buffer_sizes(participants: &mut [Box<Replica>]) {
 
 fn buffer_name(id: &str) -> Option<&str> {
     id.strip_prefix(RECORDS).or(id.strip_prefix(DEAD_LETTERS))
+}
+
+fn list_names<'a>(sessions: impl Iterator<Item = (&'a str, u64)>) -> BufferAnswer {
+    let filled = sessions.filter(|(_, count)| *count > 0);
+    BufferAnswer::Names(filled.filter_map(|(id, _)| buffer_name(id)).map(str::to_owned).collect())
 }
 
 /// Encodes the deletion of the sessions whose buffers are wanted, and returns the number of their records.

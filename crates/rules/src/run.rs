@@ -275,7 +275,7 @@ impl<'r> Evaluator<'r, '_, '_> {
             let right = self.eval_expr(expr)?;
             let has_text = || value.as_bytes().or(right.as_bytes()).is_some();
             value = if self.dialect == Dialect::Extended && *operator == Arithmetic::Add && has_text() {
-                let is_known = !self.is_strict || !(value.has_missing() || right.has_missing());
+                let is_known = !self.is_strict || !(value.lacks_text() || right.lacks_text());
                 is_known.then(|| [self.dialect.text(&value), self.dialect.text(&right)].concat()).into()
             } else {
                 operator.apply(&value, &right)?

@@ -62,7 +62,7 @@ impl Statement {
         })
     }
 
-    /// Makes the statement write no made-up text: a text that is made from a missing value is missing, and JSON has `null`.
+    /// Makes the statement write no made-up text: a text from a missing value or from `null` is missing, and JSON has `null`.
     pub fn strict(mut self) -> Statement {
         self.program.is_strict = true;
         self
@@ -90,6 +90,11 @@ impl Statement {
     /// The topic filters and event names of `FROM`, as written. The list is never empty, but may contain invalid entries.
     pub fn topics(&self) -> &[String] {
         &self.topics
+    }
+
+    /// True if an event that matches `FROM` may have no result, because of `WHERE` or `FOREACH`.
+    pub fn may_skip_events(&self) -> bool {
+        self.program.filter.condition.is_some() || self.program.each.is_some()
     }
 
     /// Warnings about likely mistakes in the statement, each with its line and column.

@@ -165,7 +165,7 @@ impl Template {
     }
 
     /// Makes the template write no made-up text. A missing value is `null` in JSON. Anywhere else it is an error, and so are
-    /// bytes that JSON cannot carry. Decimals and arrays are written as in JSON.
+    /// `null` and bytes that JSON cannot carry. Decimals and arrays are written as in JSON.
     pub fn strict(mut self) -> Template {
         for index in 0..self.placeholders.len() {
             let (earlier, later) = self.placeholders.split_at_mut(index + 1);
@@ -264,6 +264,7 @@ impl Template {
             out.extend_from_slice(placeholder.before.as_bytes());
             let at = out.len();
             match &*value? {
+                Value::Null if self.is_one_value() => Value::Null.write_json(out),
                 value if self.is_strict && !matches!(result, Value::Missing) => {
                     placeholder.write_strictly(value, out)?
                 }
@@ -348,6 +349,12 @@ impl Template {
         }
     }
 
+    /// True for a body that is one placeholder and nothing else. There `null` is a whole JSON document.
+    fn is_one_value(&self) -> bool {
+        let is_alone = matches!(&self.placeholders[..], [only] if only.before.is_empty()) && self.end.is_empty();
+        self.escape == Escape::Body && is_alone
+    }
+
     fn has_placeholder_in_number(&self) -> bool {
         self.placeholders.iter().any(|it| it.encoding == Encoding::InJsonNumber)
     }
@@ -395,7 +402,7 @@ impl Placeholder {
     fn write_strictly(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), Fault> {
         match (self.encoding, value) {
             (Encoding::JsonValue | Encoding::JsonString, Value::Missing | Value::Null) => Value::Null.write_json(out),
-            (_, Value::Missing) => {
+            (_, Value::Missing | Value::Null) => {
                 return Err(Fault::new(format!("${{{}}} has no value: give it one with coalesce", self.name)));
             }
             (encoding, Value::Float(_) | Value::Array(_)) if encoding != Encoding::JsonValue => {

@@ -148,6 +148,28 @@ impl Spool {
         Ok(ControlFlow::Continue(()))
     }
 
+    /// The numbers of the records that were never read.
+    pub fn new_numbers(&self) -> Range<u64> {
+        self.read_to.max(self.first_record_number())..self.end
+    }
+
+    /// The numbers of the records in each segment, oldest first. A segment is small, unless one of its records is large.
+    pub fn segment_numbers(&self) -> impl DoubleEndedIterator<Item = Range<u64>> {
+        self.segments.iter().map(|segment| segment.numbers.clone())
+    }
+
+    /// Calls `take` with the intact records that have these numbers. They do not count as read.
+    pub fn peek(&self, wanted: Range<u64>, mut take: impl FnMut(u64, &[u8])) -> io::Result<()> {
+        let overlaps = |it: &&Segment| it.numbers.start.max(wanted.start) < it.numbers.end.min(wanted.end);
+        self.segments.iter().filter(overlaps).try_for_each(|segment| segment.peek(&wanted, &mut take))
+    }
+
+    /// Marks all records below a number as read and finished.
+    pub fn finish_before(&mut self, number: u64) {
+        self.unfinished = self.unfinished.split_off(&number);
+        (self.read_to, self.is_synced) = (self.read_to.max(number.min(self.end)), false);
+    }
+
     /// Moves the cursor to record number `to`, and counts the unfinished records that it skips as damaged.
     fn skip_damage(&mut self, to: u64) {
         if to > self.cursor {

@@ -75,6 +75,14 @@ fn a_join_names_only_what_does_not_come_along() {
     assert!(said.ok().ends_with(']'), "{said:?}");
     assert_eq!(said.err, format!("Warning: 1 retained message is deleted.\nWarning: {unsent}.\n"));
     until("the session has come along", || count_in_session(target, "away") == Some(COUNT));
+
+    let listed = |node| ["name", "queued"].map(|name| column(&get(node, "buffers"), name));
+    for side in [node, target] {
+        becomes(json!([["r/post"], [COUNT]]), || json!(listed(side)));
+    }
+    node.ctl(&["buffers", "delete", "r/post"]).has("7 record").fails();
+    node.ctl(&["buffers", "delete", "r/post", "--yes"]).ok();
+    becomes(json!([]), || get(target, "buffers"));
 }
 
 #[test]

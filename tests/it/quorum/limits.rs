@@ -70,6 +70,18 @@ fn a_stream_and_a_sink_are_not_starved_and_an_alarm_lasts_until_the_consumer_kno
 }
 
 #[test]
+fn a_full_queue_drops_nothing_for_a_rule_that_takes_only_some_messages() {
+    let (node, receiver) = (&with_full_queue()[0], Receiver::start());
+    data(node, "POST resources", json!({"id": "hook", "type": "web_hook", "config": {"url": receiver.url}}));
+    let actions = json!([{"name": "data_to_webserver", "params": {"$resource": "hook"}}]);
+    for sql in [r#"SELECT * FROM "t/1" WHERE payload = 'alarm'"#, r#"FOREACH payload.items FROM "t/1""#] {
+        data(node, "POST rules", json!({"rawsql": sql, "actions": actions}));
+    }
+    assert_eq!(node.client("publisher").publish_with("t/1", &format!("{:10000}", "{}"), 1, false, vec![]), 0x97);
+    assert_eq!(resumed(node, "backend").message().text().trim(), "1");
+}
+
+#[test]
 fn an_alarm_says_that_a_message_of_qos_2_has_ended_with_the_member_of_its_group() {
     let node = &quorum(1)[0];
     let mut member = device(node, "member");

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::receiver::Receiver;
 use super::{api, becomes, column, data, get, republish_to, started};
-use crate::node::Node;
+use crate::node::{Node, until};
 
 const SQL: &str = "SELECT payload.note AS note FROM t";
 
@@ -82,6 +82,87 @@ fn a_missing_field_in_a_topic_makes_a_dead_letter_for_the_corrected_action() {
     data(&node, "PUT rules/r", rule("notes/${clientid}"));
     data(&node, "POST rules/r/dead_letters/resend", Value::Null);
     assert_eq!(client.message().line(), "notes/device {}");
+}
+
+#[test]
+fn null_in_a_path_or_a_topic_makes_a_dead_letter_unless_coalesce_replaces_it() {
+    let (node, web) = with_receiver();
+    let sql = "SELECT payload.site AS site, coalesce(payload.site, 'none') AS place FROM t";
+    for (id, action) in [
+        ("path", posting(json!({"path": "/in/${site}"}))),
+        ("topic", republish_to("in/${site}")),
+        ("given", posting(json!({"path": "/in/${place}"}))),
+    ] {
+        data(&node, "POST rules", json!({"id": id, "rawsql": sql, "actions": [action]}));
+    }
+    node.client("device").publish("t", r#"{"site": null}"#, 1);
+    ["rules/path", "rules/topic"].into_iter().for_each(|rule| has_dead_letter(&node, rule, "${site} has no value"));
+    web.gets(&["POST /in/none ", r#""site":null"#]);
+    assert_eq!(web.accepted().len(), 1);
+}
+
+#[test]
+fn dead_letters_outlive_a_crash_and_a_stop_without_replicated_sessions() {
+    let (mut node, web) = (Node::new(), Receiver::start());
+    node.set("mqtt.session_durability", "memory");
+    data(node.start(), "POST resources", json!({"id": "web", "type": "web_hook", "config": {"url": web.url}}));
+    let rules = |value: &str, sql: &str| {
+        let (topic, path) = (format!("notes/{value}"), format!("/path/{value}"));
+        [
+            json!({"id": "topic", "rawsql": "SELECT * FROM t", "actions": [republish_to(&topic)]}),
+            json!({"id": "path", "rawsql": "SELECT * FROM t", "actions": [posting(json!({"path": path}))]}),
+            json!({"id": "sql", "rawsql": sql, "actions": [posting(json!({"path": "/sql"}))]}),
+        ]
+    };
+    for rule in rules("${payload.site}", "SELECT 1 div payload.n AS n FROM t") {
+        data(&node, "POST rules", rule);
+    }
+    node.client("device").publish("t", r#"{"n": 0}"#, 1);
+    let count = |node: &Node, id: &str| get(node, &format!("rules/{id}/dead_letters")).as_array().unwrap().len();
+    let counts = |node: &Node| json!(["topic", "path", "sql"].map(|id| count(node, id)));
+    // The records have left their buffers once these have been synced.
+    until("the buffers are empty", || {
+        let buffers = get(&node, "buffers");
+        let sum = |name| column(&buffers, name).as_array().unwrap().iter().filter_map(Value::as_u64).sum::<u64>();
+        (sum("dead_letters"), sum("queued_bytes")) == (3, 0)
+    });
+    for end in [Node::kill, Node::stop] {
+        end(&mut node);
+        node.start();
+        becomes(json!([1, 1, 1]), || counts(&node));
+    }
+    let mut client = node.client("reader");
+    client.subscribe("notes/#", 1);
+    for rule in rules("${clientid}", "SELECT payload.n AS n FROM t") {
+        let id = rule["id"].as_str().unwrap().to_owned();
+        data(&node, &format!("PUT rules/{id}"), rule);
+        assert_eq!(data(&node, &format!("POST rules/{id}/dead_letters/resend"), Value::Null)["count"], 1);
+    }
+    assert_eq!(client.message().topic, "notes/device");
+    web.gets(&["POST /path/device "]);
+    web.gets(&["POST /sql ", r#"{"n":0}"#]);
+    node.stop();
+    assert_eq!(counts(node.start()), json!([0, 0, 0]));
+}
+
+#[test]
+fn a_missing_value_in_the_local_topic_of_a_source_makes_a_dead_letter() {
+    let (node, other) = (started(), started());
+    for (id, mut config) in [("new", json!({})), ("old", json!({"strict_values": false}))] {
+        (config["address"], config["source_name"]) = (other.mqtt().to_string().into(), id.into());
+        config["subscription_opts"] = json!([{"topic": "t"}]);
+        config["local_topic"] = format!("{id}/${{payload.site}}").into();
+        data(&node, "POST resources", json!({"id": id, "type": "mqtt_subscriber", "config": config}));
+    }
+    until("both have subscribed", || get(&other, "subscriptions").as_array().unwrap().len() == 2);
+    let (mut reader, mut device) = (node.client("reader"), other.client("device"));
+    reader.subscribe("+/+", 1);
+    ["{}", r#"{"site": "north"}"#].into_iter().for_each(|payload| device.publish("t", payload, 1));
+    let mut topics = [(); 3].map(|()| reader.message().topic);
+    topics.sort();
+    assert_eq!(topics, ["new/north", "old/north", "old/undefined"]);
+    until("the dead letter is there", || column(&get(&node, "buffers"), "dead_letters") == json!([1]));
+    has_dead_letter(&node, "buffers/implicit:new%2Flocal", "${payload.site} has no value");
 }
 
 #[test]

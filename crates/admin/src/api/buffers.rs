@@ -3,7 +3,7 @@
 use integration::delivery::{RelayAnswer, RelayPart};
 use management::Admin;
 use management::rule_engine::backlog::{self, Census};
-use management::rule_engine::buffers::{NodeBuffer, find_buffer, local_buffers};
+use management::rule_engine::buffers::{NodeBuffer, buffers_without_rule, find_buffer, local_buffers};
 use management::rule_engine::risk::{AtRisk, Threat};
 use management::rule_engine::rollout::apply_on_all_nodes;
 use schemars::JsonSchema;
@@ -49,7 +49,8 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
         apply_on_all_nodes(admin).await?;
         return Answer::data(&DeletedRecords { count: (records + letters) as usize });
     }
-    if let Some(node) = find_user(admin, &name).await? {
+    let lacks_rule = buffers_without_rule(admin).await.iter().any(|buffer| buffer.name == name);
+    if !lacks_rule && let Some(node) = find_user(admin, &name).await? {
         let why = format!("{node} still uses the buffer {name}: remove its settings or unload its plugin first");
         return Err(Refusal::bad_parameter(why));
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::OptionFuture;
 use mqtt::{Epoch, Now};
-use pipeline::{BUFFER_FULL, Batch, Capacity, Effects, Outcome, Record, Time};
+use pipeline::{BUFFER_FULL, Batch, Capacity, DeadLetterLimit, Effects, Outcome, Record, Time};
 use platform::Clock;
 use platform::abort_on_panic::AbortOnPanic;
 use tokio::task::JoinHandle;
@@ -36,12 +36,20 @@ const TICK_MS: u64 = 1_000;
 const REOPEN_MS: u64 = 5_000;
 /// Time that the sink gets for a record before a hand-over begins. So the records of a working sink keep their order.
 const HAND_OVER_AGE_MS: u64 = 1_000;
+const LETTERS_FULL: &str = "the dead letters are at their limit";
+/// Minimum number of bytes by which dead letters may exceed their limit before all keys are refused, as in the Raft log.
+const LETTER_EXCESS_MIN: u64 = 64 << 20;
 
 pub(super) struct Driver {
     shared: Arc<SharedQueue>,
     setup: Arc<QueueSetup>,
     /// The size limit at the last tick. Reading it may ask the file system.
     bytes_max: u64,
+    letter_limit: DeadLetterLimit,
+    has_unsynced_letters: bool,
+    /// True from a tick until the dead letters have been synced.
+    are_letters_due: bool,
+    letter_fault: Option<String>,
     started: Instant,
     effects: Effects,
     attempts: SendAttempts,
@@ -80,6 +88,7 @@ impl DiskState {
 enum NextAction {
     Wait(Option<Now>),
     ChangeStorage,
+    StoreLetters,
     End,
 }
 
@@ -91,6 +100,10 @@ impl Driver {
             sends_to_peers: false,
             shared,
             bytes_max: 0,
+            letter_limit: DeadLetterLimit::default(),
+            has_unsynced_letters: false,
+            are_letters_due: false,
+            letter_fault: None,
             started: Instant::now(),
             effects: Effects::default(),
             attempts: SendAttempts::new(),
@@ -111,6 +124,7 @@ impl Driver {
         let _guard = AbortOnPanic;
         let mut timer = pin!(sleep_until(self.started));
         self.with_state(Driver::configure);
+        self.letter_fault = self.shared.letters.open().await.err();
         // The buffer may have been on disk before the node restarted.
         let own = &self.shared.own_directory;
         if self.setup.directory.as_ref() != Some(own) && own.exists() {
@@ -120,6 +134,10 @@ impl Driver {
         self.change_storage(self.setup.directory.clone()).await;
         loop {
             let wake_at = match self.with_state(Driver::run_iteration) {
+                NextAction::StoreLetters => {
+                    self.store_letters().await;
+                    continue;
+                }
                 NextAction::Wait(time) => time.map(|time| self.started + Duration::from_millis(time.0)),
                 NextAction::ChangeStorage => {
                     self.change_storage(self.setup.directory.clone()).await;
@@ -146,7 +164,17 @@ impl Driver {
     fn with_state<T>(&mut self, step: impl FnOnce(&mut Driver, &mut QueueState, Time) -> T) -> T {
         let (shared, _replaced_setup) = (self.shared.clone(), self.setup.clone());
         let time = Time { now: Now(self.started.elapsed().as_millis() as u64), epoch: Clock::epoch() };
-        let result = shared.traced(&mut *shared.state.lock(), |it| &mut it.machine, false, |it| step(self, it, time));
+        let keeps_failed = self.setup.stores_dead_letters();
+        let result = shared.traced(
+            &mut *shared.state.lock(),
+            |it| &mut it.machine,
+            keeps_failed,
+            |state| {
+                let result = step(self, state, time);
+                self.add_letters(time.epoch);
+                result
+            },
+        );
         for (_, record, cause) in take(&mut self.effects.failed) {
             // A constant cause is the reason for a drop. A rejection has an owned text from the sink, and is not kept here.
             if let Cow::Borrowed(cause) = cause {
@@ -156,6 +184,38 @@ impl Driver {
         }
         self.queue_finished_for_disk();
         result
+    }
+
+    /// Makes dead letters of the failed records. The state must be locked, so that no count misses them.
+    fn add_letters(&mut self, now: Epoch) {
+        let letters = &self.shared.letters;
+        for (_, record, cause) in self.effects.failed.iter().filter(|_| self.setup.stores_dead_letters()) {
+            letters.add(record, now, cause);
+            if matches!(self.letter_limit, DeadLetterLimit::RefuseKeys(limit) if letters.bytes() >= limit) {
+                letters.refused.add(vec![record.key]);
+            }
+            self.has_unsynced_letters = true;
+        }
+    }
+
+    /// Writes the dead letters, and syncs them if that is due. After a failure the next tick tries again.
+    async fn store_letters(&mut self) {
+        let (letters, syncs) = (&self.shared.letters, self.must_sync_letters());
+        let bytes_max = if let DeadLetterLimit::KeepNewest(bytes) = self.letter_limit { bytes } else { u64::MAX };
+        let opened = if self.letter_fault.is_some() { letters.open().await } else { Ok(()) };
+        let written = opened.and(letters.write(bytes_max).await);
+        let synced = if syncs { letters.sync().await } else { Ok(()) };
+        if let Ok(dropped @ 1..) = written {
+            self.count_drops(&DiskJobReport { dropped, drop_cause: Some(LETTERS_FULL), ..DiskJobReport::default() });
+        }
+        self.letter_fault = written.and(synced).err();
+        (self.has_unsynced_letters, self.are_letters_due) = (!syncs || self.letter_fault.is_some(), false);
+    }
+
+    /// Dead letters are synced at each tick, and before a sync of the buffer, which makes the buffer forget their records.
+    fn must_sync_letters(&self) -> bool {
+        let syncs_buffer = self.disk.as_ref().is_some_and(|disk| disk.next.syncs && disk.running.is_none());
+        self.are_letters_due || (self.has_unsynced_letters && syncs_buffer)
     }
 
     fn queue_finished_for_disk(&mut self) {
@@ -187,12 +247,14 @@ impl Driver {
             return NextAction::End;
         }
         // The disk of a node that leaves keeps nothing, so its acknowledgements wait for the sink or a peer.
-        let is_synced = self.disk.as_ref().is_some_and(|disk| disk.is_synced && disk.running.is_none());
+        let is_synced =
+            self.disk.as_ref().is_some_and(|disk| disk.is_synced && disk.running.is_none() && disk.next.new.is_empty());
         if is_synced && self.setup.options.storage == Storage::Synced && !self.shared.is_handing_over() {
             self.holds.release_all();
         }
         self.fetch_from_inbox(state, time);
-        let may_send = !is_moving && !self.shared.is_paused();
+        let has_room_for_letters = self.shared.letters.unwritten_bytes() < UNWRITTEN_BYTES_MAX;
+        let may_send = !is_moving && !self.shared.is_paused() && has_room_for_letters;
         if state.is_doomed && self.close_at.is_some_and(|at| time.now.plus(CLOSE_MS / 2) >= at) {
             // Stops waiting for earlier events in other buffers, because held records would be lost when the queue closes.
             state.machine.turns.stop_waiting();
@@ -207,11 +269,20 @@ impl Driver {
         }
         state.is_loaded = true;
         self.setup.wake_gate_if_needed(&state.machine);
+        if self.must_store_letters() {
+            return NextAction::StoreLetters;
+        }
         self.start_disk_job(state);
         self.update_inbox_limits(state);
         let machine_at = state.machine.wake_at(time).filter(|_| may_send);
         let holds_at = self.holds.release(|| oldest_unanswered(&self.shared, &self.setup, state), time.now);
         NextAction::Wait([machine_at, holds_at, self.fetch_at, self.tick_at, self.close_at].into_iter().flatten().min())
+    }
+
+    fn must_store_letters(&self) -> bool {
+        let has_failed = !self.effects.failed.is_empty() && self.setup.stores_dead_letters();
+        let has_work = has_failed || self.shared.letters.unwritten_bytes() > 0 || self.must_sync_letters();
+        self.are_letters_due || (has_work && self.letter_fault.is_none())
     }
 
     /// Returns the sink of the peers while the queue hands its records over.
@@ -227,7 +298,9 @@ impl Driver {
     }
 
     fn configure(&mut self, state: &mut QueueState, time: Time) {
-        self.bytes_max = self.setup.bytes_max();
+        (self.bytes_max, self.letter_limit) = (self.setup.bytes_max(), self.setup.dead_letter_limit());
+        // The limit may be lower now.
+        self.has_unsynced_letters |= self.shared.letters.count() > 0;
         let mut options = self.setup.pipeline_options();
         if self.disk.is_some() {
             options.capacity = Capacity::Window(WINDOW_BYTES);
@@ -318,7 +391,13 @@ impl Driver {
         inbox.bytes_max = self.setup.inbox_max(state.machine.bytes());
         // While the disk fails, the records are in memory.
         let bytes_max = self.bytes_max.min(if self.disk_fault.is_some() { WINDOW_BYTES } else { u64::MAX });
-        let is_full = state.disk_bytes.unwrap_or(state.machine.bytes()) >= bytes_max;
+        let (letter_bytes, letter_limit) = (self.shared.letters.bytes(), self.letter_limit.bytes());
+        if letter_bytes < letter_limit && self.shared.letters.refused.has_any() {
+            self.shared.letters.refused.clear();
+        }
+        let excess_max = self.bytes_max.saturating_mul(2).max(LETTER_EXCESS_MIN);
+        let is_full = state.disk_bytes.unwrap_or(state.machine.bytes()) >= bytes_max
+            || letter_bytes >= letter_limit.saturating_add(excess_max);
         self.shared.is_full.store(is_full || inbox.bytes >= UNWRITTEN_BYTES_MAX / 2, Ordering::Relaxed);
         inbox.wake_at = (!self.is_disk_job_running()).then_some(count);
         if inbox.take_wake_request() {
@@ -372,7 +451,8 @@ impl Driver {
         if now < *self.tick_at.get_or_insert(now.plus(TICK_MS)) {
             return;
         }
-        self.bytes_max = self.setup.bytes_max();
+        (self.bytes_max, self.letter_limit) = (self.setup.bytes_max(), self.setup.dead_letter_limit());
+        self.are_letters_due = self.has_unsynced_letters || self.letter_fault.is_some();
         let (machine, stats) = (&state.machine, &state.machine.stats);
         let has_records = machine.queued_count() + state.unread > 0;
         let sample = QueueSnapshot {
@@ -381,15 +461,15 @@ impl Driver {
             queued: machine.queued_count() + state.unread,
             oldest_ms: age_ms(machine.oldest_created_at()),
             batch_time: self.setup.options.batch_time,
-            dead_letters: machine.dead_letters().len() as u64,
-            refused_keys: 0,
+            dead_letters: machine.dead_letters().len() as u64 + self.shared.letters.count(),
+            refused_keys: self.shared.letters.refused.count(),
             dropped: state.dropped_before_reset + stats.dropped,
             drop_cause: self.drop_cause,
             rejected: stats.rejected,
             retried: stats.retried,
             failing_since: machine.failing_since().filter(|_| has_records),
             last_error: stats.last_error.clone().unwrap_or_default(),
-            disk_fault: self.disk_fault.clone(),
+            disk_fault: self.disk_fault.clone().or(self.letter_fault.clone()),
         };
         self.alarms.update(&sample, now);
         if let Some(disk) = &mut self.disk {
@@ -442,6 +522,10 @@ impl Driver {
 
     /// Writes and syncs the disk buffer, if there is one. No disk job may be running when this is called.
     async fn sync(&mut self) {
+        if self.has_unsynced_letters {
+            self.are_letters_due = true;
+            self.store_letters().await;
+        }
         if let Some(disk) = &mut self.disk {
             let job = disk.buffer.spawn_job(DiskJob { room: 0, syncs: true, ..take(&mut disk.next) }, &self.setup);
             self.apply_disk_report(await_job(job).await);
@@ -496,6 +580,11 @@ impl Driver {
         }
         if let Some(disk) = self.disk.take().filter(|_| is_deleted) {
             disk.buffer.remove().await;
+        }
+        let letters = &self.shared.letters;
+        let deleted = if is_deleted { letters.delete_before(u64::MAX).await } else { Ok(0) };
+        if let Err(error) = deleted.and(letters.close().await) {
+            tracing::error!(buffer, error, "A buffer is closed, and has not stored or removed its dead letters");
         }
         self.alarms.clear_all();
     }

@@ -39,7 +39,7 @@ pub struct QueueOptions {
     pub storage: Storage,
     /// Size limit of the buffer in bytes. With `None` it follows the disks, or is [`MEMORY_BYTES_DEFAULT`].
     pub bytes_max: Option<u64>,
-    /// Size limit of the dead letters in the Raft log. With `None` it is that of the buffer.
+    /// Size limit of the dead letters in the Raft log or on disk. With `None` it is that of the buffer.
     pub letter_bytes_max: Option<u64>,
     /// At that limit the oldest dead letters are deleted. Otherwise the order keys that add further ones are refused.
     pub keeps_newest_letters: bool,
@@ -139,6 +139,11 @@ impl QueueSetup {
         }
     }
 
+    /// True if rejected records outside the Raft log become dead letters on disk, and not in memory.
+    pub fn stores_dead_letters(&self) -> bool {
+        self.options.storage.is_durable() || self.options.keeps_newest_letters
+    }
+
     pub fn dead_letter_limit(&self) -> DeadLetterLimit {
         let bytes = self.options.letter_bytes_max.unwrap_or_else(|| self.bytes_max());
         if self.options.keeps_newest_letters {
@@ -168,7 +173,7 @@ impl QueueSetup {
             batch_ms: self.options.batch_time.as_millis() as u64,
             capacity: Capacity::Buffer(self.memory_max() / 16 * 15),
             ttl_ms: self.options.ttl.map(|ttl| ttl.as_millis() as u64),
-            keeps_dead_letters: self.options.on_failure.is_none(),
+            keeps_dead_letters: self.options.on_failure.is_none() && !self.stores_dead_letters(),
         }
     }
 

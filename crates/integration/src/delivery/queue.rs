@@ -18,6 +18,7 @@ use super::gate::{OrderingGate, stamp_of};
 use super::hand_over;
 use super::holds::Hold;
 use super::inbox::Inbox;
+use super::letters::StoredLetters;
 use super::metrics::{QueueMetrics, age_ms};
 use super::options::{QueueOptions, QueueSetup, Storage, UNWRITTEN_BYTES_MAX};
 use super::relay::{Reassembly, RelayAnswer, RelayPart};
@@ -110,7 +111,7 @@ impl Queue {
         [data, fallback]: [&[u8]; 2],
         out: &mut Records,
     ) -> bool {
-        let Some(buffer) = self.replicated_buffer() else { return self.0.is_synced && !self.admit_to_disk(out) };
+        let Some(buffer) = self.replicated_buffer() else { return self.0.is_synced && !self.admit_to_disk(key, out) };
         out.push(buffer, key, created, &[&format::encode_header(key, data, fallback), data, fallback]);
         if self.0.shared.replicated.refused.contains(key) {
             out.refuse_last();
@@ -119,10 +120,10 @@ impl Queue {
     }
 
     /// A publisher that gets an acknowledgement has already waited for room. Other records are dropped, as in the Raft log.
-    fn admit_to_disk(&self, out: &mut Records) -> bool {
+    fn admit_to_disk(&self, key: u64, out: &mut Records) -> bool {
         let is_acknowledged = matches!(out.trigger, RecordTrigger::Published(qos) if qos > QoS::AtMostOnce);
         out.wants_hold |= is_acknowledged;
-        let is_admitted = is_acknowledged || !self.is_disk_full();
+        let is_admitted = is_acknowledged || !self.does_disk_refuse(key);
         if !is_admitted {
             self.0.shared.inbox.lock().dropped += 1;
         }
@@ -133,6 +134,10 @@ impl Queue {
         self.0.is_synced && self.0.shared.is_full.load(Ordering::Relaxed)
     }
 
+    fn does_disk_refuse(&self, key: u64) -> bool {
+        self.is_disk_full() || (self.0.is_synced && self.0.shared.letters.refused.contains(key))
+    }
+
     /// True while a message trace wants to know what becomes of records.
     pub fn is_traced(&self) -> bool {
         self.0.shared.trace.is_on()
@@ -141,6 +146,7 @@ impl Queue {
     /// Returns false if the queue currently applies no back-pressure to any order key.
     pub fn may_apply_backpressure(&self, of: BackpressureLookup<'_>) -> bool {
         self.is_disk_full()
+            || self.0.shared.letters.refused.has_any()
             || self
                 .replicated_buffer()
                 .is_some_and(|buffer| of(buffer, None).is_some() || self.0.shared.replicated.refused.has_any())
@@ -148,7 +154,7 @@ impl Queue {
 
     /// The reason for back-pressure on a message whose record would have this order key. `None` if it need not wait.
     pub fn backpressure(&self, key: u64, of: BackpressureLookup<'_>) -> Option<DropReason> {
-        if self.is_disk_full() {
+        if self.does_disk_refuse(key) {
             return Some(DropReason::BufferFull);
         }
         of(self.replicated_buffer()?, Some(key)).or(self
@@ -188,7 +194,7 @@ impl Queue {
     /// Makes a source wait until its records up to `created` are synced, and until there is room for more.
     pub async fn wait_for_disk(&self, created: Epoch) {
         self.0.shared.wait_as_for_ack(created).await;
-        while self.is_disk_full() && self.0.shared.is_open() {
+        while (self.is_disk_full() || self.0.shared.letters.refused.has_any()) && self.0.shared.is_open() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
@@ -222,8 +228,12 @@ impl Queue {
             let all = state.machine.dead_letters();
             (Vec::from_iter(all.iter().rev().skip(skip).take(limit).cloned()), all.len())
         };
-        let (more, replicated) =
-            self.0.shared.replicated.dead_letters(skip.saturating_sub(own), limit - page.len()).await?;
+        let letters = &self.0.shared.letters;
+        page.extend(letters.page(skip.saturating_sub(own), limit - page.len()).await?);
+        let own = own + letters.count() as usize;
+        // After a short page, the dead letters in the Raft log are only counted.
+        let rest = if skip + page.len() < own { 0 } else { limit - page.len() };
+        let (more, replicated) = self.0.shared.replicated.dead_letters(skip.saturating_sub(own), rest).await?;
         page.extend(more);
         Ok((page, own + replicated))
     }
@@ -236,21 +246,31 @@ impl Queue {
     /// Queues the dead letters as new records, and returns their number.
     pub async fn resend_dead_letters(&self) -> Result<usize, String> {
         let replicated = self.0.shared.replicated.change_dead_letters(DeadLetterQuery::Resend).await?;
-        let (shared, created) = (&self.0.shared, Clock::epoch());
-        let letters = shared.change(|state| {
-            let letters = state.machine.take_dead_letters();
-            shared.inbox.lock().bytes_max += letters.iter().map(|letter| letter.record.memory_bytes()).sum::<u64>();
-            letters
-        });
-        let count = letters.len();
-        shared.push(letters.into_iter().map(|letter| Record { created, ..letter.record }));
+        let shared = &self.0.shared;
+        let _turn = shared.resending.lock().await;
+        let end = shared.letters.next_number().await?;
+        let mut count = shared.resend(shared.change(|state| state.machine.take_dead_letters()));
+        while let Some((letters, next)) = shared.letters.oldest(end).await? {
+            if !shared.has_room_to_resend() {
+                return Err(format!(
+                    "the buffer is full or closed after {count} dead letters; resend the others later"
+                ));
+            }
+            count += shared.resend(letters);
+            // A dead letter stays until its new record is on disk.
+            shared.wait_as_for_ack(Clock::epoch()).await;
+            shared.is_open().then_some(()).ok_or(CLOSED)?;
+            shared.letters.delete_before(next).await?;
+            shared.wake.notify_one();
+        }
         Ok(count + replicated)
     }
 
     /// Deletes all dead letters, and returns their number.
     pub async fn delete_dead_letters(&self) -> Result<usize, String> {
         let replicated = self.0.shared.replicated.change_dead_letters(DeadLetterQuery::Delete).await?;
-        Ok(self.0.shared.change(|state| state.machine.take_dead_letters()).len() + replicated)
+        let stored = self.0.shared.letters.delete_before(u64::MAX).await? as usize;
+        Ok(self.0.shared.change(|state| state.machine.take_dead_letters()).len() + stored + replicated)
     }
 
     /// The age of the oldest record that this node is sending, in milliseconds.
@@ -319,6 +339,9 @@ pub(super) struct SharedQueue {
     setup: Mutex<Arc<QueueSetup>>,
     pub inbox: Mutex<Inbox>,
     pub replicated: ReplicatedState,
+    pub letters: Arc<StoredLetters>,
+    /// Two requests at once must not resend the same dead letters.
+    resending: tokio::sync::Mutex<()>,
     pub wake: Notify,
     pub has_ended: watch::Sender<bool>,
     is_paused: Arc<AtomicBool>,
@@ -385,6 +408,8 @@ impl SharedQueue {
         };
         SharedQueue {
             name: name.to_owned(),
+            letters: StoredLetters::new(&own_directory),
+            resending: tokio::sync::Mutex::default(),
             own_directory,
             state: Mutex::new(state),
             inbox: Mutex::new(Inbox { bytes_max: setup.inbox_max(0), ..Inbox::default() }),
@@ -413,6 +438,20 @@ impl SharedQueue {
             self.wake.notify_one();
         }
         dropped.iter().for_each(|record| self.setup().report_failure(record, cause));
+    }
+
+    /// A buffer in memory would drop records for further ones. On disk the dead letters only move.
+    fn has_room_to_resend(&self) -> bool {
+        let QueueMetrics { queued_bytes, max_bytes, .. } = self.metrics();
+        self.is_open() && (self.setup().options.storage.is_durable() || queued_bytes < max_bytes / 2)
+    }
+
+    /// Queues dead letters as new records, and returns their number.
+    fn resend(&self, letters: Vec<DeadLetter>) -> usize {
+        let (count, now) = (letters.len(), Clock::epoch());
+        self.inbox.lock().bytes_max += letters.iter().map(|letter| letter.record.memory_bytes()).sum::<u64>();
+        self.push(letters.into_iter().map(|letter| Record { created: now, ..letter.record }));
+        count
     }
 
     fn delay_ack(&self, created: Epoch, hold: Hold) {
@@ -494,16 +533,17 @@ impl SharedQueue {
     pub fn metrics(&self) -> QueueMetrics {
         let state = self.state.lock();
         let setup = self.setup();
-        let (max_bytes, is_replicated) = (setup.bytes_max(), setup.options.storage == Storage::Replicated);
-        let max_dead_letter_bytes = if is_replicated { setup.dead_letter_limit().bytes() } else { 0 };
+        let max_bytes = setup.bytes_max();
+        let max_dead_letter_bytes = if setup.stores_dead_letters() { setup.dead_letter_limit().bytes() } else { 0 };
         drop(setup);
         let (machine, inbox) = (&state.machine, self.inbox.lock());
-        let dead_letters = machine.dead_letters().len() as u64;
         let mut metrics = QueueMetrics {
             failed: inbox.dropped,
             dropped: inbox.dropped,
             dropped_full: inbox.dropped,
-            dead_letters,
+            dead_letters: machine.dead_letters().len() as u64 + self.letters.count(),
+            dead_letter_bytes: self.letters.bytes(),
+            refused_keys: self.letters.refused.count(),
             max_bytes,
             max_dead_letter_bytes,
             not_utf8: self.not_utf8.load(Ordering::Relaxed),

@@ -51,8 +51,8 @@ impl ReplicatedState {
         let status = consumer.reported();
         metrics.add_backlog(status.records, status.bytes, status.oldest);
         metrics.dead_letters += status.dead_letters;
-        metrics.dead_letter_bytes = status.letter_bytes;
-        metrics.refused_keys = if consumer.reports_refused_keys() { self.refused.count() } else { 0 };
+        metrics.dead_letter_bytes += status.letter_bytes;
+        metrics.refused_keys += if consumer.reports_refused_keys() { self.refused.count() } else { 0 };
     }
 
     /// Returns a page of the dead letters that this node reports, one session group after the other, and their number.
@@ -106,7 +106,7 @@ fn decode_page(
     let reading = match answer {
         // The buffer has no dead letters, or another node reports them.
         BufferAnswer::Applied(_) => return Ok((Vec::new(), 0)),
-        BufferAnswer::Unavailable | BufferAnswer::Regrouped | BufferAnswer::Declared(_) => {
+        BufferAnswer::Unavailable | BufferAnswer::Regrouped | BufferAnswer::Declared(_) | BufferAnswer::Names(_) => {
             return Err("the Raft log does not answer".into());
         }
         BufferAnswer::Read(reading) => reading,

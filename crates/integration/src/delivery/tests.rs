@@ -277,3 +277,69 @@ fn turns_hold_for_backlogs_on_disk_that_are_larger_than_their_windows() {
     let place = |number| received.iter().position(|other| *other == number).unwrap();
     assert!((0..COUNT / 2).all(|number| place(number) < place(COUNT - 1 - number)), "{received:?}");
 }
+
+fn rejecting() -> Arc<Fake> {
+    sink(Some(Outcome::Rejected("bad".into())))
+}
+
+impl Rig {
+    fn run<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> T {
+        let (done, result) = std::sync::mpsc::channel();
+        self.delivery.spawn(async move { done.send(task.await).ok() });
+        result.recv().unwrap()
+    }
+
+    fn letters(&self, queue: &Queue, skip: usize, limit: usize) -> (Vec<u32>, usize) {
+        let queue = queue.clone();
+        let (page, count) = self.run(async move { queue.dead_letters(skip, limit).await.unwrap() });
+        assert!(page.iter().all(|letter| letter.error == "bad"));
+        (page.iter().map(|letter| number(&letter.record)).collect(), count)
+    }
+}
+
+#[test]
+fn dead_letters_on_disk_outlive_their_queue_and_are_resent_in_order() {
+    for options in [stored(Storage::Synced), QueueOptions { keeps_newest_letters: true, ..QueueOptions::default() }] {
+        let rig = Rig::new();
+        let queue = rig.open(&options, rejecting());
+        push(&queue, 0..3_000);
+        until(|| queue.metrics().dead_letters == 3_000);
+        drop(queue);
+        rig.until_ended();
+
+        let working = sink(Some(Outcome::Delivered));
+        let queue = rig.open(&options, working.clone());
+        until(|| queue.metrics().dead_letters == 3_000);
+        assert_eq!(rig.letters(&queue, 0, 2), (vec![2_999, 2_998], 3_000));
+        assert_eq!(rig.letters(&queue, 2_998, 9), (vec![1, 0], 3_000));
+        let resending = queue.clone();
+        assert_eq!(rig.run(async move { resending.resend_dead_letters().await }), Ok(3_000));
+        until(|| queue.metrics().success == 3_000);
+        assert_eq!((working.received.lock().clone(), queue.metrics().dead_letters), (Vec::from_iter(0..3_000), 0));
+        drop(queue);
+        rig.until_ended();
+        assert!(!rig.delivery.has_stored_letters("q"));
+    }
+}
+
+#[test]
+fn at_the_limit_of_dead_letters_on_disk_their_key_is_refused_or_the_oldest_go() {
+    let (rig, limited) = (Rig::new(), QueueOptions { letter_bytes_max: Some(100_000), ..stored(Storage::Synced) });
+    let queue = rig.open(&limited, rejecting());
+    push(&queue, 0..200);
+    until(|| queue.metrics().dead_letters == 200);
+    let refuses = |key| queue.backpressure(key, &|_, _| None).is_some();
+    assert!(refuses(1) && !refuses(2));
+    rig.until_alarm("dead_letters_full/q", true);
+    let deleting = queue.clone();
+    assert_eq!(rig.run(async move { deleting.delete_dead_letters().await }), Ok(200));
+    until(|| !refuses(1));
+
+    let queue = rig.open(&QueueOptions { keeps_newest_letters: true, ..limited }, rejecting());
+    push(&queue, 0..200);
+    until(|| matches!(queue.metrics(), it if it.dropped >= 150 && it.dropped + it.dead_letters == 200));
+    assert_eq!(rig.letters(&queue, 0, 1).0, [199]);
+    queue.delete();
+    rig.until_ended();
+    assert_eq!(std::fs::read_dir(rig.directory.path()).unwrap().count(), 0);
+}

@@ -48,12 +48,12 @@ impl RecordTrace {
 }
 
 impl SharedQueue {
-    /// Runs `work`, and collects the fates that it gives to records. In the Raft log, each record that fails becomes a dead letter.
+    /// Runs `work`, and collects the fates that it gives to records. With `keeps_failed` each one that fails is a dead letter.
     pub(super) fn traced<S, T>(
         &self,
         state: &mut S,
         pipeline: fn(&mut S) -> &mut Pipeline,
-        is_replicated: bool,
+        keeps_failed: bool,
         work: impl FnOnce(&mut S) -> T,
     ) -> T {
         pipeline(state).fates = self.trace.is_on().then(Vec::new);
@@ -66,7 +66,7 @@ impl SharedQueue {
             let (word, text) = match fate {
                 Fate::Delivered => ("written", format!("{title}: the receiver has taken the record")),
                 Fate::Retried => ("retried", format!("{title}: the record waits for another attempt: {cause}")),
-                Fate::GivenUp if !is_replicated => ("dropped", format!("{title}: the record is given up: {cause}")),
+                Fate::GivenUp if !keeps_failed => ("dropped", format!("{title}: the record is given up: {cause}")),
                 _ => ("dropped", format!("{title}: the record is a dead letter: {cause}")),
             };
             if steps[0].len() == GENERATION_MAX {

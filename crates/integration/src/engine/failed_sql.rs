@@ -157,6 +157,10 @@ impl Sink for RerunSink {
             if output.replicated.has_overflowed() {
                 return vec![Outcome::BatchRejected("its records exceed 32 MB".into()); batch.len()];
             }
+            // Without replicated sessions the new records must be on disk before these events are finished.
+            if output.replicated.is_empty() {
+                output.flush_to_disks().await;
+            }
             if tokio::time::timeout(CONFIRM_LIMIT, submit_and_confirm(&self.publisher, output)).await == Ok(Some(())) {
                 return outcomes;
             }

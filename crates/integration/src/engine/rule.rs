@@ -28,6 +28,8 @@ use crate::{catalog, former};
 /// The default time to live for records of an action with fallbacks. Without it, an outage would never trigger the
 /// fallbacks.
 const FALLBACK_TTL: Duration = Duration::from_secs(45);
+/// The disk space for the newest dead letters of a `republish`, on each node.
+const REPUBLISH_LETTER_BYTES: u64 = 64 << 20;
 
 pub(super) struct RunningRule {
     pub definition: Rule,
@@ -113,7 +115,7 @@ impl RunningRule {
 
     /// The queue for the events on which the statement fails, if the rule must keep them because of `at_least_once`.
     pub fn durable_failed_sql_queue(&self) -> Option<&Arc<Queue>> {
-        self.failed_sql.as_ref().filter(|queue| queue.replicated_buffer().is_some())
+        self.failed_sql.as_ref().filter(|queue| queue.is_durable())
     }
 
     pub fn action(&self, id: &str) -> Option<&RunningAction> {
@@ -172,7 +174,7 @@ impl RuleBuilder<'_> {
         let queues = || rule.all_actions().filter_map(RunningAction::sink_queue);
         let limits = queues().map(|queue| queue.options()).map(|it| it.letter_bytes_max.or(it.bytes_max));
         let letter_bytes_max = limits.max_by_key(|bytes| bytes.unwrap_or(u64::MAX))?;
-        let is_promised = queues().any(|queue| queue.replicated_buffer().is_some());
+        let is_promised = queues().any(|queue| queue.is_durable());
         let options = QueueOptions {
             storage: if is_promised { Storage::Replicated } else { Storage::Memory },
             letter_bytes_max,
@@ -211,10 +213,15 @@ impl RuleBuilder<'_> {
                     republish.publisher = Some(rule.id.clone());
                 }
                 let had_queue = earlier.and_then(|rule| rule.action(&action.id)).is_some_and(|it| it.queue.is_some());
-                if fallbacks.is_empty() && (params.is_strict() || had_queue) {
+                if fallbacks.is_empty() && (params.is_strict() || had_queue || self.delivery.has_stored_letters(&name))
+                {
                     let (id, publisher) = (action.id.clone(), self.publisher.clone());
                     let sink = Arc::new(RepublishSink { id, action: republish.clone(), publisher });
-                    let options = QueueOptions { keeps_newest_letters: true, ..QueueOptions::default() };
+                    let options = QueueOptions {
+                        keeps_newest_letters: true,
+                        letter_bytes_max: Some(REPUBLISH_LETTER_BYTES),
+                        ..QueueOptions::default()
+                    };
                     queue = Some(Arc::new(self.delivery.open(&name, titled(options), sink)?));
                 }
             }

@@ -91,7 +91,9 @@ impl RuleSet {
             message_filters(topics).for_each(|filter| _ = by_topic.insert(&**filter, RuleIndex(at)));
             events_matching_topics(topics).for_each(|event| by_event[event as usize].push(at));
             all_topics.extend_from_slice(topics);
-            if rule.actions.iter().any(|action| action.is_enabled && action.sink_queue().is_some()) {
+            // A full queue drops its oldest messages for a sink, so the sink must have got all of them.
+            let takes_all = rule.statement.as_ref().is_some_and(|statement| !statement.may_skip_events());
+            if takes_all && rule.actions.iter().any(|action| action.is_enabled && action.sink_queue().is_some()) {
                 for_sinks.extend(message_filters(topics).cloned());
             }
         }

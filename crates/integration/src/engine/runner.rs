@@ -167,7 +167,7 @@ impl RuleRunner {
                 EventHost { node: self.state.node(), client_id: "", memories: &mut self.memories.for_trial() };
             let Ok(results) = statement.run(&input, &rule.definition.id, &mut host) else {
                 let key = crate::delivery::order_key(client_id.as_bytes());
-                return of(rule.durable_failed_sql_queue()?.replicated_buffer()?, Some(key));
+                return rule.durable_failed_sql_queue()?.backpressure(key, of);
             };
             results.iter().map(|result| ActionInput { result, origin, now, is_indirect: false }).find_map(|run| {
                 republishing().for_each(|action| drop(action.execute(&run, chain)));

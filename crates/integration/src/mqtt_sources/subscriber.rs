@@ -16,7 +16,7 @@ use crate::component::ResourceType;
 use crate::definition::Resource;
 use crate::delivery::{BoxFuture, Sink};
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
-use crate::form::{Field, FieldKind, Params};
+use crate::form::{Field, FieldKind, Params, STRICT_SOURCE};
 use crate::sinks::mqtt::fixed_session::{DeclaredSources, FixedSession};
 use crate::sinks::mqtt::subscribed::RemoteFilterFile;
 use crate::sinks::mqtt::target::{Mountpoint, parse_filter, parse_mqtt_version, with_random_suffix};
@@ -61,7 +61,7 @@ pub const MQTT_SUBSCRIBER: ResourceType = ResourceType {
             ["Its retain flag. Empty: that of the message.", "其保留标志。留空则沿用消息的标志。"]).advanced(),
         Field::new("local_payload", FieldKind::LongText, ["Local payload", "本地消息内容"],
             ["A template for its payload. Empty: all columns as JSON.", "其消息内容的模板。留空则发送 JSON 格式的所有列。"]).advanced(),
-        KEEPALIVE, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, CACERTFILE, CERTFILE, KEYFILE, VERIFY, SERVER_NAME,
+        STRICT_SOURCE, KEEPALIVE, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, CACERTFILE, CERTFILE, KEYFILE, VERIFY, SERVER_NAME,
     ],
     open,
 };
@@ -159,7 +159,7 @@ impl Source for Subscriber {
                 }
             }
             // A standby node also records the subscribed filters, because it may become the active node later.
-            RemoteFilterFile::load(&channel.node, &channel.id, &self.subscriptions).await;
+            RemoteFilterFile::load(&channel.node, &channel.id, &self.remote.options, &self.subscriptions).await;
             self.remote.run(&Election::new(channel), || self.serve(channel)).await;
         })
     }
@@ -188,7 +188,7 @@ impl Subscriber {
 
     async fn serve(&self, channel: &Arc<SourceChannel>) {
         let SourceChannel { id, node, .. } = &**channel;
-        let subscribed = RemoteFilterFile::load(node, id, &self.subscriptions).await;
+        let subscribed = RemoteFilterFile::load(node, id, &self.remote.options, &self.subscriptions).await;
         let consumer = self.create_consumer(channel);
         let suffix = match (self.appends, self.is_clean) {
             (true, true) => with_random_suffix(""),

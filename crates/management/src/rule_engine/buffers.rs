@@ -1,6 +1,6 @@
 //! The buffers of actions, the web hook, bridges and hook servers, on this node and on the others.
 
-use integration::delivery::QueueMetrics;
+use integration::delivery::{Backlog, QueueMetrics};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -42,5 +42,32 @@ pub async fn local_buffers(admin: &Admin) -> Vec<NodeBuffer> {
         name,
         metrics,
     };
-    queues.into_iter().map(buffer).collect()
+    let mut all = Vec::from_iter(queues.into_iter().map(buffer));
+    // All nodes see the Raft log, so only the first lists these.
+    if admin.node.cluster_status().await.running_nodes.iter().all(|other| other.as_str() >= admin.node.name()) {
+        all.extend(buffers_without_rule(admin).await);
+    }
+    all
+}
+
+/// The buffers in the Raft log whose rule the cluster lacks. A join brings them along.
+pub async fn buffers_without_rule(admin: &Admin) -> Vec<NodeBuffer> {
+    let mut all = admin.integration.delivery.buffers_without_queue().await;
+    // A bridge or the web hook may run on other nodes only.
+    all.retain(|(name, _)| name != "web_hook" && (name.contains('/') || !name.starts_with("bridge:")));
+    let buffer = |(name, backlog): (String, Backlog)| {
+        let Backlog { records: queued, bytes: queued_bytes, oldest_ms, dead_letters, letter_bytes } = backlog;
+        let metrics = QueueMetrics {
+            queued,
+            queued_bytes,
+            oldest_ms,
+            dead_letters,
+            dead_letter_bytes: letter_bytes,
+            is_failing: queued > 0,
+            last_error: Some("the cluster has no rule with these ids: create it, or delete the buffer".into()),
+            ..QueueMetrics::default()
+        };
+        NodeBuffer { node: admin.node.name().to_owned(), name, title: None, removed: true, metrics }
+    };
+    all.into_iter().map(buffer).collect()
 }

@@ -1,10 +1,10 @@
 //! The one check of each rule, resource and shared action, whichever way it comes in. It needs no cluster.
 
 use config::secrets::HIDDEN;
-use integration::defaults::{action_fields, resource_fields};
+use integration::defaults::{HasParams, action_fields, resource_fields};
 use integration::definition::{Action, Resource, Rule, SharedAction, for_each_action_mut};
 use integration::engine::{InvalidRule, check_resource, check_resource_change, check_rule, check_shared_action};
-use integration::form::{Field, FieldKind, Params};
+use integration::form::{Field, FieldKind, Params, STRICT};
 use integration::{catalog, warnings};
 use rules::{Statement, SyntaxError};
 use serde_json::json;
@@ -96,6 +96,10 @@ impl Checked for Resource {
         }
         if draft.has_masks() {
             secrets::restore_resource_secrets(self, earlier.as_ref()).map_err(at("config"))?;
+        }
+        // Like an action, a source keeps the texts of EMQ X until a change says otherwise.
+        if earlier.as_ref().is_some_and(|old| old.config.scalar(STRICT.name) == "false") {
+            HasParams::keep_former_texts(self);
         }
         if let Some(old) = earlier.filter(|_| draft.origin == Origin::ApiV4) {
             self.config.remove_shown_defaults(&old.config, &old.shown_config());

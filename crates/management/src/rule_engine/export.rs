@@ -1,6 +1,7 @@
 //! Rules and resources as the rows of an export. EMQ X 4.4 ignores the fields that it does not write itself.
 
 use emqx4::{RuleRows, lenient};
+use integration::defaults::TEMPLATES_OF_SOURCES;
 use integration::definition::{Action, Resource, Rule, SharedAction};
 use integration::sharing::Definitions;
 use node::RecordSnapshot;
@@ -28,8 +29,13 @@ pub fn rows(snapshot: &RecordSnapshot) -> RuleRows {
     };
     let mut rows =
         RuleRows { rules: tables.rules.by_id.values().map(rule_row).collect(), resources: others.resource_rows() };
-    let with_actions = rows.resources.iter_mut().filter(|row| row["shared_actions"].is_array());
-    rows.rules.iter_mut().chain(with_actions).for_each(|row| row[STRICT_ROW] = true.into());
+    let has_templates = |row: &&mut Value| {
+        row["shared_actions"].is_array() || TEMPLATES_OF_SOURCES.iter().any(|name| !row["config"][name].is_null())
+    };
+    rows.rules
+        .iter_mut()
+        .chain(rows.resources.iter_mut().filter(has_templates))
+        .for_each(|row| row[STRICT_ROW] = true.into());
     rows
 }
 

@@ -69,7 +69,7 @@ impl RuleImport {
         read: Result<T, String>,
     ) -> Option<T> {
         let checked = read.and_then(|mut definition| {
-            if row[STRICT_ROW] != true && kind != "resources" {
+            if row[STRICT_ROW] != true {
                 HasParams::keep_former_texts(&mut definition);
             }
             definition.complete_and_check(&mut self.0)?;

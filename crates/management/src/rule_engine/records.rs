@@ -224,6 +224,18 @@ mod tests {
     }
 
     #[test]
+    fn only_a_source_of_0_6_with_templates_keeps_its_texts() {
+        for (config, is_strict) in [(json!({"local_topic": "a/${payload.x}"}), false), (json!({}), true)] {
+            let mut record = json!({"id": "s", "type": "mqtt_subscriber", "config": config, "description": ""});
+            (record["created_at"], record["format"]) = (7.into(), 2.into());
+            let config_of = |record: &Value| decode::<Resource>(record.to_string().as_bytes()).unwrap().config;
+            assert_eq!(config_of(&record).is_strict(), is_strict);
+            record["implied"] = json!([[]]);
+            assert!(config_of(&record).is_strict());
+        }
+    }
+
+    #[test]
     fn ids_sizes_and_numbers_have_limits() {
         let rule = |id: &str, bytes| Rule { id: id.into(), description: "x".repeat(bytes), ..Rule::default() };
         assert!(encode(&rule("规则/1", 100_000), 9_999).is_ok());

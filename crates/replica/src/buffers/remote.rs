@@ -7,7 +7,7 @@ use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 use streams::log::{Answer, Query};
 
-use super::{Asker, ForwardedQuery, encode_deletions};
+use super::{Asker, ForwardedQuery, encode_deletions, list_names};
 use crate::buffer_query::{BufferAnswer, BufferOperation, BufferReadResult, BufferStatus, DeadLetterQuery};
 use crate::instance::Replica;
 use crate::notice::ReplicaMode;
@@ -63,7 +63,7 @@ impl Replica {
             &BufferOperation::DeadLetters(ref buffer, DeadLetterQuery::Beyond { bytes_max, from }) => {
                 BufferFrame::Beyond { dead_id: &buffer.dead_id, bytes_max, from }
             }
-            BufferOperation::Delete(_) => BufferFrame::ListSessions,
+            BufferOperation::Delete(_) | BufferOperation::List => BufferFrame::ListSessions,
             // Only nodes with a replica report dead letters. If no replica is reachable, an empty answer would wrongly say that
             // there are none.
             _ => {
@@ -141,8 +141,11 @@ impl Replica {
                 let Some(ForwardedQuery { query, is_wanted, .. }) = self.consumers.forwarded.remove(&number) else {
                     return;
                 };
+                let Some(is_wanted) = is_wanted else {
+                    return self.consumers.answers.push((query, list_names(sessions.into_iter())));
+                };
                 let mut requests = Vec::new();
-                let count = is_wanted.map_or(0, |test| encode_deletions(sessions.into_iter(), &*test, &mut requests));
+                let count = encode_deletions(sessions.into_iter(), &*is_wanted, &mut requests);
                 self.propose_buffer_change(query, count, requests);
             }
         }

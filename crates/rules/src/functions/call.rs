@@ -18,6 +18,8 @@ const CALL_STEPS: usize = 20;
 const BYTES_PER_STEP: usize = 2;
 /// The functions that would write a missing value as the word `undefined`.
 const WRITE_TEXT: [&str; 7] = ["concat", "join_to_string", "sprintf", "sprintf_s", "str", "str_utf8", "str_utf16_le"];
+/// The functions among these that write each element of an array by itself.
+const JOIN_TEXTS: [&str; 3] = ["concat", "join_to_string", "sprintf_s"];
 
 pub(super) type CallResult<'r> = Result<Value<'r>, Fault>;
 
@@ -75,7 +77,11 @@ impl Function {
     pub(crate) fn call<'r>(&self, call: &mut Call<'r, '_>) -> CallResult<'r> {
         let bytes: usize = call.arguments.iter().filter_map(Value::as_bytes).map(<[u8]>::len).sum();
         call.budget.spend_steps(CALL_STEPS + bytes / BYTES_PER_STEP)?;
-        if call.is_strict && call.arguments.iter().any(Value::has_missing) && WRITE_TEXT.contains(&self.name()) {
+        let lacks_text = |value: &Value| match value {
+            Value::Array(parts) if JOIN_TEXTS.contains(&self.name()) => parts.iter().any(Value::lacks_text),
+            other => other.lacks_text(),
+        };
+        if call.is_strict && call.arguments.iter().any(lacks_text) && WRITE_TEXT.contains(&self.name()) {
             return Ok(Value::Missing);
         }
         (self.body)(call).map_err(|fault| fault.prefixed_with(self.name()))

@@ -28,7 +28,7 @@ rows! {
     "is_not_null_var(x)": "Whether x is neither.", "is_not_null_var(payload.other)" => "false",
         |call| Ok((!matches!(call.value(0), Value::Missing | Value::Null)).into());
     "is_empty(x)": "Whether x is an empty text, array or object. Any other text must be a JSON object.", "is_empty('{}')" => "true", is_empty;
-    "coalesce(a[, b])": "The first of two values, or of the elements of one array, that is not missing.", "coalesce(payload.other, 0)" => "0",
+    "coalesce(a[, b])": "The first of two values, or of the elements of one array, that is not missing. With `strict_values` it passes over `null` too.", "coalesce(payload.other, 0)" => "0",
         |call| first_value(call, |value| *value != Value::Missing);
     "coalesce_ne(a[, b])": "The same, but it also passes over empty texts and arrays.", "coalesce_ne(['', payload.other, 'x'])" => r#""x""#,
         |call| first_value(call, |value| *value != Value::Missing && !is_empty_sequence(value));
@@ -150,5 +150,6 @@ fn is_empty<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
 
 fn first_value<'r>(call: &Call<'r, '_>, is_wanted: fn(&Value) -> bool) -> CallResult<'r> {
     let values = if call.has_argument(1) { call.arguments } else { call.array(0)? };
-    Ok(values.iter().find(|value| is_wanted(value)).cloned().into())
+    let is_null = |value: &Value| call.is_strict && matches!(value, Value::Null);
+    Ok(values.iter().find(|value| is_wanted(value) && !is_null(value)).cloned().into())
 }

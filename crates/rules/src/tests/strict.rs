@@ -7,6 +7,8 @@ use crate::{Escape, Template};
 fn check_templates(escape: Escape, table: &str) {
     let result = Value::object([
         ("t", "a\"b".into()),
+        ("none", Value::Null),
+        ("json", r#"{"site": null}"#.into()),
         ("f", Value::Float(18.3)),
         ("codes", Value::array([Value::Int(72), Value::Int(80)])),
         ("o", Value::object([("gone", Value::Missing)])),
@@ -41,6 +43,25 @@ fn a_missing_value_is_null_in_json_and_an_error_in_other_texts() {
 }
 
 #[test]
+fn null_is_written_only_as_a_json_value() {
+    check_templates(
+        Escape::Body,
+        r#"
+        {"a": ${none}, "b": "${json.site}", "c": ${json}} => {"a": null, "b": null, "c": {"site": null}}
+        ${none} => null
+        {"a": "of ${none}"} => !${none} has no value
+        {"${none}": 1} => !has no value
+        t=${none} => !has no value"#,
+    );
+    for escape in [Escape::Topic, Escape::UrlPath, Escape::HeaderName, Escape::HeaderValue, Escape::Plain] {
+        check_templates(escape, "${none} => !${none} has no value\n a-${json.site} => !${json.site} has no value");
+    }
+    let (result, mut out) = (Value::object([("none", Value::Null)]), Vec::new());
+    Template::new("a/${none}", Escape::Topic).unwrap().render(&result, &mut out).unwrap();
+    assert_eq!(out, b"a/null", "an action of EMQ X keeps its text");
+}
+
+#[test]
 fn bytes_that_are_no_text_pass_only_outside_json() {
     check_templates(
         Escape::Body,
@@ -63,6 +84,11 @@ fn a_text_that_is_made_from_a_missing_value_is_missing() {
         sprintf('~p', payload.gone) => null
         'a' + payload.gone => null
         coalesce(str(payload.gone), 'b') => "b"
+        concat('a', json_decode('null')) => null
+        concat(['a', json_decode('null')]) => null
+        'a' + json_decode('null') => null
+        str(json_decode('{"a":null}')) => "{\"a\":null}"
+        coalesce(json_decode('null'), 'b') => "b"
         concat('a', payload.name) => "apump"
         json_encode([1, payload.gone]) => "[1,null]"
         json_encode(hexstr2bin('FF')) => !base64_encode"#;

@@ -14,6 +14,11 @@ impl Value<'_> {
         }
     }
 
+    /// True if the text of this value would have the word `undefined`, or would be the word `null`.
+    pub(crate) fn lacks_text(&self) -> bool {
+        matches!(self, Value::Null) || self.has_missing()
+    }
+
     /// Replaces each missing value by `null`.
     pub fn replace_missing(&mut self) {
         match self {

@@ -111,26 +111,47 @@ impl Segment {
 
     /// Returns the bytes after the last record that was read. Unreadable bytes are returned as zeros.
     pub fn unread_bytes(&self) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; self.written.saturating_sub(self.read) as usize];
+        self.bytes_from(self.read)
+    }
+
+    fn bytes_from(&self, offset: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; self.written.saturating_sub(offset) as usize];
         if !bytes.is_empty() {
             let read = LenientFile::open(&self.path).and_then(|mut file| {
-                file.seek(SeekFrom::Start(self.read))?;
+                file.seek(SeekFrom::Start(offset))?;
                 file.read_exact(&mut bytes)
             });
             read.or_else(|error| if is_damage(&error) { Ok(()) } else { Err(error) })?;
         }
-        bytes.extend_from_slice(&self.unwritten[self.read.saturating_sub(self.written) as usize..]);
+        bytes.extend_from_slice(&self.unwritten[offset.saturating_sub(self.written) as usize..]);
         Ok(bytes)
     }
 
     /// Takes the next intact record whose number is in `numbers` from the unread bytes `rest`.
     pub fn next_record<'a>(&mut self, rest: &mut &'a [u8], numbers: Range<u64>) -> Option<(u64, &'a [u8])> {
+        let (before, record) = (rest.len(), self.parse_record(rest, numbers)?);
+        self.read += (before - rest.len()) as u64;
+        Some(record)
+    }
+
+    /// Calls `take` with the intact records whose numbers are in `wanted`. They do not count as read.
+    pub fn peek(&self, wanted: &Range<u64>, mut take: impl FnMut(u64, &[u8])) -> io::Result<()> {
+        let bytes = self.bytes_from(0)?;
+        let (mut rest, mut next) = (&bytes[..], self.numbers.start);
+        while let Some((number, body)) = self.parse_record(&mut rest, next..self.numbers.end) {
+            next = number + 1;
+            if wanted.contains(&number) {
+                take(number, body);
+            }
+        }
+        Ok(())
+    }
+
+    fn parse_record<'a>(&self, rest: &mut &'a [u8], numbers: Range<u64>) -> Option<(u64, &'a [u8])> {
         let bytes = *rest;
         let parse = |at| Some((at, record::parse(&bytes[at..], self.salt, |number| numbers.contains(&number))?));
         let (at, (number, body)) = (0..bytes.len()).find_map(parse)?;
-        let length = at + HEADER_BYTES + body.len();
-        self.read += length as u64;
-        *rest = &bytes[length..];
+        *rest = &bytes[at + HEADER_BYTES + body.len()..];
         Some((number, body))
     }
 

@@ -142,3 +142,19 @@ fn the_bytes_of_a_failed_sync_are_written_again() {
     drop(spool);
     assert_eq!(read(&mut open(directory.path()), 99), [0, 1, 2, 3, 4]);
 }
+
+#[test]
+fn a_peek_reads_nothing_and_records_are_finished_without_a_read() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut spool = open(directory.path());
+    append(&mut spool, 0..35);
+    let mut seen = Vec::new();
+    spool.peek(8..12, |number, body| seen.push((number, body[0]))).unwrap();
+    assert_eq!((seen, spool.new_numbers()), (vec![(8, 8), (9, 9), (10, 10), (11, 11)], 0..35));
+    spool.finish_before(25);
+    spool.sync().unwrap();
+    drop(spool);
+    let mut spool = open(directory.path());
+    assert_eq!((spool.new_numbers(), spool.segment_numbers().collect()), (25..35, vec![20..30, 30..35]));
+    assert_eq!(read(&mut spool, 99), Vec::from_iter(25..35));
+}

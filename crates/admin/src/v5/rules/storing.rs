@@ -88,6 +88,8 @@ impl Storing<'_> {
             resource.config = merge_params(&earlier.config, resource.config);
         } else if tables.resources.by_id.contains_key(&resource.id) {
             return Err("a resource of another type has this id".into());
+        } else if self.unsupported == Unsupported::Report {
+            resource.keep_former_texts();
         }
         if let Some(connector) = resource.connection().map(|id| self.connector_id(id)).transpose()? {
             resource.config.0.insert("connection".into(), connector.into());

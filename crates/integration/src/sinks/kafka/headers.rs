@@ -67,6 +67,7 @@ impl Headers {
                 HeaderName::Constant(name) => self.write_header(name, &value, parts)?,
                 HeaderName::Template(name) => match name.value(result)? {
                     Value::Missing => {}
+                    Value::Null if self.is_strict => {}
                     name => self.write_untrusted_header(&name.to_text(), &value, parts)?,
                 },
             }

@@ -17,7 +17,7 @@ use super::resource::{
 use crate::component::ResourceType;
 use crate::delivery::{BoxFuture, Sink};
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, VERIFY};
-use crate::form::{Field, FieldKind, Params};
+use crate::form::{Field, FieldKind, Params, STRICT_SOURCE};
 use crate::sinks::servers::{PASSWORD, SSL};
 use crate::source::{self, Source, SourceChannel};
 
@@ -42,7 +42,7 @@ pub const KAFKA_CONSUMER: ResourceType = ResourceType {
              "模板可使用 `key`、`value`、`headers`、`topic`、`partition`、`offset` 和 `ts`。"]).required(),
         Field::new("offset_reset_policy", FieldKind::Choice(&["latest", "earliest"]), ["Start", "起始位置"],
             ["The position in a partition that the group has never read.", "消费者组从未读取过某分区时的起点。"]).default("latest"),
-        MECHANISM, USERNAME, PASSWORD, KEEPALIVE, SSL, CACERTFILE, CERTFILE, KEYFILE, VERIFY, BROKER_NAME, REQUEST_TIMEOUT,
+        STRICT_SOURCE, MECHANISM, USERNAME, PASSWORD, KEEPALIVE, SSL, CACERTFILE, CERTFILE, KEYFILE, VERIFY, BROKER_NAME, REQUEST_TIMEOUT,
     ],
     open,
 };
@@ -70,7 +70,7 @@ struct TopicMapping {
 fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
     let (cluster, mark) = (cluster_from_config(config, environment)?, OriginMarker::new(&servers(config)?));
     let mappings: Result<Arc<[_]>, _> =
-        config.rows("topic_mapping").map(|row| TopicMapping::new(&row, &mark)).collect();
+        config.rows("topic_mapping").map(|row| TopicMapping::new(&row, config, &mark)).collect();
     let mappings = mappings.map_err(|why| format!("topic_mapping: {why}"))?;
     let topics = BTreeSet::from_iter(mappings.iter().map(|mapping| mapping.kafka_topic.clone()));
     let group = ConsumerGroupOptions {
@@ -167,15 +167,15 @@ impl KafkaSource {
 }
 
 impl TopicMapping {
-    fn new(row: &Params, mark: &OriginMarker) -> Result<TopicMapping, String> {
+    fn new(row: &Params, config: &Params, mark: &OriginMarker) -> Result<TopicMapping, String> {
         let kafka_topic = row.text("kafka_topic").trim();
         check_topic(kafka_topic.as_bytes())?;
         Ok(TopicMapping {
             kafka_topic: kafka_topic.to_owned(),
             publisher: mark.publisher(kafka_topic),
-            topic: Template::new(row.text("mqtt_topic"), Escape::Topic)?,
+            topic: config.template(row.text("mqtt_topic"), Escape::Topic)?,
             qos: QoS::from_bits(row.number("qos") as u8).unwrap_or(QoS::AtLeastOnce),
-            payload: Template::new(row.text("payload_tmpl"), Escape::Body)?,
+            payload: config.template(row.text("payload_tmpl"), Escape::Body)?,
         })
     }
 
