@@ -67,7 +67,7 @@ pub enum ConnectionEndCause {
     Evacuated,
     /// This node could not keep the client's replicated session up to date.
     NoQuorum,
-    /// The client has jobs of a declared queue, and has acknowledged nothing for too long.
+    /// The client has kept a job of a declared queue for too long.
     AckTimeout,
     /// The client's session moves from memory into the Raft log.
     Adopted,
@@ -106,10 +106,12 @@ impl ConnectionEndCause {
         }
     }
 
-    /// True if the client has ended the connection, or has fallen silent.
+    /// True if the client has ended or replaced the connection, has fallen silent, or has sent what no broker may take.
     pub fn is_by_client(self) -> bool {
-        use ConnectionEndCause::{Gateway, KeepAlive, Lost, Normal, Refused};
-        matches!(self, Normal | Lost | KeepAlive | Refused(Reason::KeepAliveTimeout))
+        use ConnectionEndCause::{Discarded, Gateway, KeepAlive, Lost, Normal, Refused, TakenOver};
+        use Reason::{KeepAliveTimeout, MalformedPacket, PacketTooLarge, ProtocolError};
+        matches!(self, Normal | Lost | KeepAlive | TakenOver | Discarded)
+            || matches!(self, Refused(KeepAliveTimeout | MalformedPacket | PacketTooLarge | ProtocolError))
             || matches!(self, Gateway(_, EndReason::Normal | EndReason::Lost | EndReason::TimedOut))
     }
 

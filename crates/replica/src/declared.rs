@@ -6,11 +6,12 @@
 pub(crate) mod queries;
 pub(crate) mod timeouts;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use consensus::codec;
 use model::Options;
+use model::routing::groups::group_tag;
 use serde::{Deserialize, Serialize};
 use streams::declaration::{Declaration, QueueTerms, Terms};
 use streams::log::{Extent, Failure, Form, History, ItemId};
@@ -33,12 +34,16 @@ pub(crate) struct Declared {
 
 impl Declared {
     pub fn decode(facts: &[u8]) -> Option<Declared> {
-        codec::take(&mut facts.strip_prefix(TAG)?)
+        let mut rest = facts.strip_prefix(TAG)?;
+        let mut own: Declared = codec::take(&mut rest)?;
+        own.declaration.take_pacing(rest);
+        Some(own)
     }
 
     pub fn encode(&self) -> Box<[u8]> {
         let mut facts = TAG.to_vec();
         codec::put(&mut facts, self);
+        self.declaration.put_pacing(&mut facts);
         facts.into()
     }
 
@@ -63,20 +68,26 @@ pub(crate) struct Declarations {
     pub by_slot: BTreeMap<u32, Declared>,
     /// The slot of each declared queue, by the key of its shared group.
     queues: BTreeMap<Arc<str>, (u32, QueueTerms)>,
+    /// Those keys with their tags.
+    tags: BTreeSet<(u32, Arc<str>)>,
 }
 
 impl Declarations {
     pub fn insert(&mut self, slot: u32, facts: &[u8]) {
         let Some(declared) = Declared::decode(facts) else { return };
         if let Terms::Queue(terms) = declared.declaration.terms {
-            self.queues.insert(declared.declaration.subscription().into(), (slot, terms));
+            let key: Arc<str> = declared.declaration.subscription().into();
+            self.tags.insert((group_tag(&key), key.clone()));
+            self.queues.insert(key, (slot, terms));
         }
         self.by_slot.insert(slot, declared);
     }
 
     pub fn remove(&mut self, slot: u32) {
-        if let Some(declared) = self.by_slot.remove(&slot) {
-            self.queues.remove(&*declared.declaration.subscription());
+        if let Some(declared) = self.by_slot.remove(&slot)
+            && let Some((key, _)) = self.queues.remove_entry(&*declared.declaration.subscription())
+        {
+            self.tags.remove(&(group_tag(&key), key));
         }
     }
 
@@ -85,8 +96,16 @@ impl Declarations {
         if self.queues.is_empty() { None } else { self.queues.get(key).copied() }
     }
 
-    pub fn queues(&self) -> impl Iterator<Item = (&Arc<str>, QueueTerms)> {
-        self.queues.iter().map(|(key, (_, terms))| (key, *terms))
+    pub fn keys(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.queues.keys()
+    }
+
+    pub fn keys_with_tag(&self, tag: u32) -> impl Iterator<Item = &Arc<str>> + Clone {
+        self.tags.range((tag, Arc::default())..).take_while(move |it| it.0 == tag).map(|(_, key)| key)
+    }
+
+    pub fn has_queues(&self) -> bool {
+        !self.queues.is_empty()
     }
 }
 

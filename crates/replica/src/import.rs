@@ -270,7 +270,8 @@ fn missing_in_other_queue(mut own: Backlog, other: Option<KnownQueue>, fork: For
 /// continued after that entry, the imported session expires later than necessary.
 fn encode_session_import(out: &mut Vec<u8>, session: &Session, fork: Fork, at: EntryInfo) {
     if let Some(Declared { declaration, .. }) = Declared::decode(&session.facts) {
-        return Extension::Declared(DeclaredRequest::Change(Change::Declare(declaration), Default::default()))
+        let pacing = declaration.pacing();
+        return Extension::Declared(DeclaredRequest::Change(Change::Declare(declaration), Default::default(), pacing))
             .encode_into(out);
     }
     // A buffer stores its lease in `facts`. The lease is not imported, as it is valid only in its own Raft history.

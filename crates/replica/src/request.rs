@@ -209,10 +209,11 @@ pub enum Extension<'a> {
 /// A request about streams and declared queues. Their creation needs state machine version 5.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum DeclaredRequest<'a> {
-    /// The condition needs state machine version 6.
+    /// The condition, and the pacing of a declaration, need state machine version 6.
     Change(
         #[serde(borrow)] streams::log::Change<'a>,
         #[serde(deserialize_with = "codec::or_default")] streams::log::Condition,
+        #[serde(deserialize_with = "codec::or_default")] streams::declaration::Pacing,
     ),
     /// A worker has ended its connection. No message at or after this position has been sent.
     Abandoned(AttachmentToken, u64),
@@ -687,7 +688,7 @@ pub(crate) fn has_subscription(mut proposal: &[u8]) -> bool {
         Request::Prepare(_, subscriptions) => !subscriptions.is_empty(),
         Request::Publish { frame, .. } => matches!(
             Extension::parse(frame.0),
-            Some(Extension::Declared(DeclaredRequest::Change(streams::log::Change::Declare(_), _)))
+            Some(Extension::Declared(DeclaredRequest::Change(streams::log::Change::Declare(_), ..)))
         ),
         _ => false,
     })

@@ -11,7 +11,7 @@ mod entry;
 mod events;
 mod groups;
 mod holding;
-pub(crate) mod jobs;
+mod jobs;
 mod limits;
 mod machine;
 mod merge;
@@ -31,12 +31,14 @@ mod tests;
 mod tracing;
 mod versions;
 pub(crate) mod wills;
+mod workers;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::once;
 use std::sync::Arc;
 
 use ::streams::cursor::Cursor;
+use ::streams::roster::Roster;
 use consensus::{EntryInfo, JournaledBytes, NodeKey, WorkSinceCheckpoint};
 use model::assignment::CURSOR_PREFIX;
 use model::routing::routes::split_shared_filter;
@@ -143,6 +145,11 @@ pub struct Sessions {
     pub(crate) buffers: BTreeSet<u32>,
     /// The streams and declared queues among them.
     pub(crate) declared: Declarations,
+    roster: Roster,
+    /// The slots of all sessions with messages of shared groups, and perhaps of others.
+    holders: BTreeSet<u32>,
+    /// The time at which the next pause of a job ends, with the key of each queue that has one.
+    pauses: BTreeSet<(u64, Arc<str>)>,
     /// The absent sessions that may not read all messages of their subscriptions, by slot.
     readers: BTreeMap<u32, AbsentReader>,
     /// Messages that were not queued for these sessions while this node was the leader, until a shard has counted them.
@@ -228,6 +235,9 @@ impl Sessions {
             detached: BTreeMap::new(),
             buffers: BTreeSet::new(),
             declared: Declarations::default(),
+            roster: Roster::default(),
+            holders: BTreeSet::new(),
+            pauses: BTreeSet::new(),
             readers: BTreeMap::new(),
             denied: 0,
             work_queues: WorkQueues::new(),
@@ -437,12 +447,15 @@ impl Sessions {
         self.session_bytes += session.snapshot_bytes();
         if session.is_attached() {
             self.attached.insert((session.node, slot));
+            if self.queues_of(session).next().is_some() {
+                self.roster.enlist(slot);
+            }
             return;
         }
         if session.kind() != Kind::Client {
             self.buffers.insert(slot);
             self.declared.insert(slot, &session.facts);
-            return;
+            return self.enlist_workers(slot);
         }
         self.readers.extend(AbsentReader::from_session(session).map(|reader| (slot, reader)));
         self.silent.extend(session.silent_since().map(|index| (session.node, index, slot)));
@@ -457,9 +470,10 @@ impl Sessions {
         if session.is_attached() {
             debug_assert!(self.attached.contains(&(session.node, slot)), "each attached session is in the index");
             self.attached.remove(&(session.node, slot));
-            return;
+            return self.roster.touch(slot);
         }
         if self.buffers.remove(&slot) {
+            self.enlist_workers(slot);
             return self.declared.remove(slot);
         }
         self.readers.remove(&slot);

@@ -71,6 +71,8 @@ pub struct Overview {
     silent: Vec<SessionGroup>,
     /// True if a group has answered without a quorum.
     is_stale: bool,
+    /// True if a group still follows the rules of release 0.6.
+    pub lacks_pacing: bool,
 }
 
 impl Overview {
@@ -80,11 +82,14 @@ impl Overview {
         let answers = join_all(groups.iter().map(|group| log.ask(*group, Query::SurveyOf(ids.clone())))).await;
         let mut overview = Overview::default();
         for (group, answer) in groups.into_iter().zip(answers) {
-            let Some(Answer::Survey(survey)) = answer else {
+            let Some(Answer::Survey(mut survey)) = answer else {
                 overview.silent.push(group);
                 continue;
             };
             overview.is_stale |= survey.is_stale;
+            overview.lacks_pacing |= survey.pacings.is_none();
+            let pacings = survey.pacings.into_iter().flatten();
+            survey.all.iter_mut().zip(pacings).for_each(|(status, pacing)| status.declaration.set_pacing(pacing));
             for status in survey.all {
                 overview.by_id.entry(status.declaration.id()).or_default().push((group, status));
             }

@@ -54,7 +54,7 @@ pub enum Terms {
     Stream(StreamTerms),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueTerms {
     /// 0: a worker keeps its jobs as long as it is connected.
     pub ack_timeout_secs: u32,
@@ -65,10 +65,46 @@ pub struct QueueTerms {
     pub max_bytes: u64,
     /// True if workers with QoS 0, or without a replicated session, may take jobs.
     pub allows_clean: bool,
+    /// Release 0.6 has no place for it here. So it follows at the end of whatever has a declaration (ADR 0180).
+    #[serde(skip)]
+    pub pacing: Pacing,
 }
 
 impl QueueTerms {
     pub const DELIVERIES_MAX: u8 = 100;
+}
+
+/// Says when a worker gets a job. It needs machine version 6. The default is not stored, so it is a part of the format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pacing {
+    /// The number of jobs that a worker may have. With 0 it follows the speed of the worker.
+    pub prefetch: u16,
+    /// The pauses after the first failure of a job, the second and so on. Zeros fill the rest.
+    pub retry_secs: [u32; Pacing::PAUSES_MAX],
+}
+
+impl Default for Pacing {
+    fn default() -> Pacing {
+        Pacing { prefetch: 0, retry_secs: [1, 5, 30, 0, 0, 0, 0, 0] }
+    }
+}
+
+impl Pacing {
+    pub const PAUSES_MAX: usize = 8;
+
+    /// The number of jobs for a worker that has just acknowledged so many messages. Two keep a slow one busy.
+    pub fn jobs_max(&self, acknowledged: usize) -> usize {
+        if self.prefetch > 0 { self.prefetch.into() } else { 2 * acknowledged.max(1) }
+    }
+
+    pub fn pauses(&self) -> impl Iterator<Item = u32> + use<> {
+        self.retry_secs.into_iter().take_while(|secs| *secs > 0)
+    }
+
+    /// The seconds for which a job waits after so many failures. The last pause is repeated.
+    pub fn pause_after(&self, failures: u8) -> u32 {
+        self.pauses().take(failures.into()).last().unwrap_or(0)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,6 +131,28 @@ impl Declaration {
             Terms::Queue(_) => shared_key(mqtt::tenant::device_name(&self.name), &self.filter),
             Terms::Stream(_) => self.filter.clone(),
         }
+    }
+
+    pub fn pacing(&self) -> Pacing {
+        if let Terms::Queue(terms) = self.terms { terms.pacing } else { Pacing::default() }
+    }
+
+    pub fn set_pacing(&mut self, pacing: Pacing) {
+        if let Terms::Queue(terms) = &mut self.terms {
+            terms.pacing = pacing;
+        }
+    }
+
+    /// Appends the pacing to an encoding that has this declaration.
+    pub fn put_pacing(&self, out: &mut Vec<u8>) {
+        if self.pacing() != Pacing::default() {
+            codec::put(out, &self.pacing());
+        }
+    }
+
+    /// The inverse of [`Declaration::put_pacing`].
+    pub fn take_pacing(&mut self, mut rest: &[u8]) {
+        self.set_pacing(codec::take(&mut rest).unwrap_or_default());
     }
 
     /// True if a session group must have this declaration. Each has all queues, as their workers may be in any.
@@ -129,11 +187,15 @@ impl Record {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![RECORD_FORMAT];
         codec::put(&mut bytes, self);
+        self.declaration.iter().for_each(|it| it.put_pacing(&mut bytes));
         bytes
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Record> {
-        codec::take(&mut bytes.strip_prefix(&[RECORD_FORMAT])?)
+        let mut rest = bytes.strip_prefix(&[RECORD_FORMAT])?;
+        let mut record: Record = codec::take(&mut rest)?;
+        record.declaration.iter_mut().for_each(|it| it.take_pacing(rest));
+        Some(record)
     }
 }
 
@@ -150,5 +212,17 @@ mod tests {
         assert_eq!((Record::decode(&stored), record.encode()), (Some(record), [&stored[..], &[0]].concat()));
         assert_eq!(split_id(&Kind::Queue.id("a b")), Some((Kind::Queue, "a b")));
         assert_eq!(split_id("\0buffer x"), None);
+    }
+
+    #[test]
+    fn the_pacing_of_a_queue_follows_what_release_0_6_reads() {
+        let stored = [1, 1, 1, b'q', 1, b'#', 0, 60, 5, 0, 4, 0, 5, 6, 7];
+        let mut record = Record::decode(&stored).unwrap();
+        assert_eq!(record.declaration.as_ref().unwrap().pacing(), Pacing::default());
+        let pacing = Pacing { prefetch: 3, retry_secs: [2, 9, 0, 0, 0, 0, 0, 0] };
+        record.declaration.as_mut().unwrap().set_pacing(pacing);
+        assert!(record.encode().starts_with(&stored));
+        assert_eq!(Record::decode(&record.encode()), Some(record));
+        assert_eq!([1, 2, 100].map(|failures| pacing.pause_after(failures)), [2, 9, 9]);
     }
 }

@@ -7,7 +7,7 @@ use model::{SessionGroup, SessionGroups};
 use mqtt::{Epoch, Now};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::declaration::{Declaration, StreamTerms};
+use crate::declaration::{Declaration, Pacing, StreamTerms};
 
 /// The driver of the procedures of this crate.
 #[allow(async_fn_in_trait, reason = "the simulation has futures that cannot be sent")]
@@ -46,7 +46,8 @@ pub trait Log {
     /// Like [`Log::change`]. A later survey tells whether the condition has held.
     async fn change_if(&self, group: SessionGroup, change: Change<'_>, condition: Condition) -> Option<()> {
         let mut bytes = Vec::new();
-        codec::put(&mut bytes, &(change, condition));
+        let pacing = if let Change::Declare(new) = &change { new.pacing() } else { Pacing::default() };
+        codec::put(&mut bytes, &(change, condition, pacing));
         self.ask(group, Query::Change(bytes)).await.map(drop)
     }
 }
@@ -56,7 +57,7 @@ pub enum Query {
     Survey(Audience),
     /// Reads the items of the session with this id. A queue has its dead letters there.
     Read(String, Wanted),
-    /// An encoded [`Change`] with its [`Condition`].
+    /// An encoded [`Change`] with its [`Condition`] and [`Pacing`].
     Change(Vec<u8>),
     /// A survey for an operator that needs only the sessions with these ids. A guest asks its upstream for all.
     SurveyOf(Vec<String>),
@@ -99,6 +100,9 @@ pub struct Survey {
     /// True if the replica hears no leader, so that other nodes may have a later state.
     #[serde(deserialize_with = "codec::or_default")]
     pub is_stale: bool,
+    /// The pacing of each of `all`, which the wire omits there. `None` before machine version 6.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub pacings: Option<Vec<Pacing>>,
 }
 
 /// The state of a stream or queue in one session group.
@@ -112,10 +116,10 @@ pub struct Status {
     pub first_in_head: Option<u64>,
     pub first_block: Option<u64>,
     pub is_full: bool,
-    /// The jobs that wait for a worker, and the time of the first.
+    /// The jobs that wait for a worker or pause, and the time of the next.
     pub waiting: Amount,
     pub waiting_since: Option<u64>,
-    /// The jobs that workers have, and the connected workers. Only operators get the jobs of absent and of unsubscribed workers.
+    /// The jobs that workers have, and the connected workers.
     pub working: u64,
     pub workers: u32,
 }
@@ -222,6 +226,13 @@ pub enum Failure {
     InDoubt,
     /// The expiry interval that its publisher has given is over.
     Expired,
+}
+
+impl Failure {
+    /// True for a refusal that finds no fault with the job: an unspecified error, one of the implementation, or a quota.
+    pub fn may_pass(self) -> bool {
+        matches!(self, Failure::Refused(0x80 | 0x83 | 0x97))
+    }
 }
 
 #[derive(Debug)]

@@ -33,7 +33,8 @@ await step("the stream and the topic tree show and plot the history of a topic",
 
 await step("a dead letter is shown and resent", async () => {
   await open("streams/queues");
-  await act("Declare a queue", page, { name: "print", filter: "jobs/#", max_deliveries: "1" });
+  await act("Declare a queue", page, { name: "print", filter: "jobs/#", max_deliveries: "1", prefetch: "4" });
+  assert.equal((await get("queues/print")).prefetch, "4");
   const worker = await connect(b, "worker", KEPT);
   worker.handleMessage = () => worker.stream.destroy();
   await worker.subscribeAsync("$share/print/jobs/#", { qos: 1 });

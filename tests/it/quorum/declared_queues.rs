@@ -51,6 +51,13 @@ fn does(worker: &mut Client) -> u32 {
     job.text().parse().unwrap()
 }
 
+fn refuses(worker: &mut Client, code: u8) -> String {
+    let job = worker.message();
+    let [high, low] = job.id.to_be_bytes();
+    worker.send_raw(&[0x40, 3, high, low, code]);
+    job.text()
+}
+
 #[test]
 fn jobs_wait_for_the_first_worker_through_a_restart_and_a_full_queue_refuses() {
     let mut nodes = with_queue(1, "--max-jobs 5");
@@ -72,7 +79,7 @@ fn jobs_wait_for_the_first_worker_through_a_restart_and_a_full_queue_refuses() {
 
 #[test]
 fn a_stuck_worker_loses_its_jobs_and_a_slow_one_keeps_them() {
-    let nodes = with_queue(3, "--ack-timeout 2s");
+    let nodes = with_queue(3, "--ack-timeout 2s --prefetch 8");
     let mut stuck = worker(&nodes[1], "stuck");
     give(&nodes[0], 1..=8);
     stuck.message();
@@ -144,8 +151,7 @@ fn a_refused_or_too_large_job_is_a_dead_letter_at_once_and_can_be_deleted() {
     own.acknowledge_by_hand();
     own.subscribe(JOBS, 1);
     give(&nodes[0], 1..=1);
-    let [high, low] = own.message().id.to_be_bytes();
-    own.send_raw(&[0x40, 3, high, low, 0x99]);
+    refuses(&mut own, 0x99);
     counts(&nodes[0], "dead_letters", 1);
     nodes[0].client("employer").publish("jobs/a", &"x".repeat(300), 1);
     give(&nodes[0], 2..=2);
@@ -167,7 +173,7 @@ fn a_refused_or_too_large_job_is_a_dead_letter_at_once_and_can_be_deleted() {
 
 #[test]
 fn with_one_delivery_a_job_is_not_condemned_for_a_later_one() {
-    let nodes = with_queue(1, "--max-deliveries 1 --ack-timeout 0");
+    let nodes = with_queue(1, "--max-deliveries 1 --ack-timeout 0 --retry-after 0");
     give(&nodes[0], 1..=2);
     let mut own = worker(&nodes[0], "first");
     assert_eq!([own.message().text(), own.message().text()], ["1", "2"]);
@@ -198,6 +204,94 @@ fn an_expired_job_is_a_dead_letter_with_and_without_a_worker() {
     until("it is a dead letter again", || letters(&nodes[0]).iter().any(|it| it["id"] != first["id"]));
     publish("3", 600);
     assert_eq!(does(&mut own), 3);
+}
+
+#[test]
+fn a_job_of_qos_0_outlasts_the_crash_of_its_worker() {
+    let nodes = with_queue(1, "");
+    let mut first = worker(&nodes[0], "first");
+    nodes[0].client("employer").publish("jobs/a", "1", 0);
+    assert_eq!(first.message().qos, 1);
+    platform(&nodes[0], "POST /api/v4/mqtt/publish", r#"{"topic": "jobs/a", "payload": "2"}"#);
+    assert_eq!(first.message().qos, 1);
+    drop(first);
+    let mut second = worker(&nodes[0], "second");
+    assert_eq!(does(&mut second) + does(&mut second), 1 + 2);
+}
+
+#[test]
+fn a_worker_that_has_unsubscribed_still_answers_for_its_jobs() {
+    let nodes = with_queue(1, "--ack-timeout 3s");
+    let mut leaver = worker(&nodes[0], "leaver");
+    give(&nodes[0], 1..=2);
+    let [[high, low], _] = [(); 2].map(|()| leaver.message().id.to_be_bytes());
+    leaver.unsubscribe(JOBS);
+    leaver.send_raw(&[0x40, 3, high, low, 0x99]);
+    counts(&nodes[0], "dead_letters", 1);
+    leaver.ended();
+    assert_eq!(does(&mut worker(&nodes[0], "other")), 2);
+}
+
+#[test]
+fn a_takeover_or_a_clean_start_is_a_failure_of_the_job() {
+    let nodes = with_queue(3, "--max-deliveries 2 --ack-timeout 0");
+    for (number, (node, is_clean)) in (1..).zip([(0, false), (0, true), (1, false)]) {
+        let mut hung = vec![worker(&nodes[0], "worker")];
+        give(&nodes[0], number..=number);
+        for node in [node, 0] {
+            assert_eq!(hung.last_mut().unwrap().message().text(), number.to_string());
+            if is_clean {
+                nodes[node].client("worker").close();
+            }
+            hung.push(worker(&nodes[node], "worker"));
+        }
+        counts(&nodes[0], "dead_letters", number.into());
+    }
+}
+
+#[test]
+fn a_busy_worker_loses_a_job_that_it_never_acknowledges() {
+    let nodes = with_queue(1, "--ack-timeout 2s --max-deliveries 1");
+    let mut own = worker(&nodes[0], "forgetful");
+    give(&nodes[0], 1..=1);
+    own.message();
+    let mut number = 1;
+    until("the first job is a dead letter", || {
+        number += 1;
+        give(&nodes[0], number..=number);
+        own.message_within(Duration::from_millis(200)).inspect(|job| own.ack(0x40, job.id));
+        state(&nodes[0])["dead_letters"] == 1
+    });
+    assert_eq!(letters(&nodes[0])[0]["payload"], "1");
+}
+
+#[test]
+fn five_seconds_of_refusals_make_no_dead_letter() {
+    let nodes = with_queue(1, "");
+    give(&nodes[0], 1..=20);
+    let mut own = worker(&nodes[0], "worker");
+    // Each job comes at once and after a second. Its third delivery is five seconds later.
+    (0..40).for_each(|_| _ = refuses(&mut own, 0x80));
+    counts(&nodes[0], "waiting", 20);
+    assert_eq!(nodes[0].json(&["queues", "show", JOBS]).to_string().matches("jobs/a").count(), 20);
+    assert_eq!((0..20).map(|_| does(&mut own)).sum::<u32>(), (1..=20).sum::<u32>());
+    assert_eq!(state(&nodes[0])["dead_letters"], 0);
+}
+
+#[test]
+fn the_limit_of_a_worker_and_a_pause_outlast_a_restart() {
+    let mut nodes = with_queue(1, "--prefetch 3 --retry-after 1h,1d");
+    give(&nodes[0], 1..=9);
+    assert_eq!(refuses(&mut worker(&nodes[0], "first"), 0x97), "1");
+    counts(&nodes[0], "waiting", 9);
+    nodes[0].kill();
+    nodes[0].start();
+    ctl(&nodes[0], "queues update print --max-jobs 99").ok();
+    assert_eq!([&state(&nodes[0])["prefetch"], &state(&nodes[0])["retry_after"]], ["3", "1h,1d"]);
+    let mut own = worker(&nodes[0], "second");
+    counts(&nodes[0], "working", 3);
+    assert!((0..7).all(|_| does(&mut own) > 1));
+    ctl(&nodes[0], "queues delete print").has("jobs of the queue print").fails();
 }
 
 #[test]
@@ -237,6 +331,11 @@ fn bad_input_gets_its_cause_and_changes_nothing() {
         ("update print --ack-timeout 1500ms", "a time of whole seconds"),
         ("update print --ack-timeout 6M", "minutes or months"),
         ("update print --max-deliveries 0", "from 1 to 100"),
+        ("update print --prefetch 0", "auto, or from 1 to 1000"),
+        ("update print --prefetch 1001", "auto, or from 1 to 1000"),
+        ("update print --retry-after 1s,5", "needs a unit"),
+        ("update print --retry-after 1s,0,5s", "up to 8 pauses"),
+        ("update print --retry-after 1s,1s,1s,1s,1s,1s,1s,1s,1s", "up to 8 pauses"),
         ("update print --max-bytes 5", "from 1MB"),
         ("update other --max-jobs 5", "there is no queue other"),
     ] {

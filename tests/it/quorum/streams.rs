@@ -322,7 +322,7 @@ fn an_operator_prints_and_saves_the_history() {
 #[test]
 fn files_and_exports_declare_streams_and_queues() {
     let (nodes, other) = (quorum(1), quorum(1));
-    let queue = "queues:\n  - {name: print, filter: 'jobs/#', ack_timeout: 30s}\n";
+    let queue = "queues:\n  - {name: print, filter: 'jobs/#', ack_timeout: 30s, prefetch: 4, retry_after: '2s,1m'}\n";
     let both = format!("{queue}streams:\n  - {{name: meters, filter: 'dev/#', max_age: 2d}}\n");
     apply(&nodes[0], "set", &both, &[]).ok();
     send_numbers(&nodes[0], "dev/1", 1..=3);
@@ -335,7 +335,8 @@ fn files_and_exports_declare_streams_and_queues() {
     let import = || other[0].ctl(&["data", "import", export.ok().rsplit(' ').next().unwrap().trim_end_matches('.')]);
     import().ok();
     assert_eq!([&state(&other[0])["max_age"], &state(&other[0])["messages"]], [&json!("2d"), &json!(0)]);
-    assert_eq!(other[0].json(&["queues", "list"])[0]["ack_timeout"], "30s");
+    let copy = other[0].json(&["queues", "list"])[0].take();
+    assert_eq!([&copy["ack_timeout"], &copy["prefetch"], &copy["retry_after"]], ["30s", "4", "2s,1m"]);
     ctl(&other[0], "streams update meters --max-age 0").ok();
     import().has("other limits").has("stream meters").ok();
     assert_eq!(state(&other[0])["max_age"], "0");

@@ -33,7 +33,7 @@ pub(super) const STREAMS: &[Endpoint] = endpoint_table! {
 
 pub(super) const QUEUES: &[Endpoint] = endpoint_table! {
     GET "/api/v4/queues" [Tenants] list(Kind::Queue), "Lists the declared queues with their jobs and workers." -> Vec<QueueState>;
-    POST "/api/v4/queues" [Tenants] create(Kind::Queue), "Declares a queue. Fields: name, filter, ack_timeout, max_deliveries, max_jobs, max_bytes, allow_clean." (QueueEntry) -> QueueState;
+    POST "/api/v4/queues" [Tenants] create(Kind::Queue), "Declares a queue. Fields: name, filter, ack_timeout, max_deliveries, retry_after, prefetch, max_jobs, max_bytes, allow_clean." (QueueEntry) -> QueueState;
     GET "/api/v4/queues/{name}" [Tenants] show(Kind::Queue), "Returns a declared queue." -> QueueState;
     PUT "/api/v4/queues/{name}" [Tenants] update(Kind::Queue), "Changes the given limits of a declared queue." (QueueEntry) -> QueueState;
     DELETE "/api/v4/queues/{name}" [Tenants] delete(Kind::Queue), "Deletes a declared queue. With jobs or dead letters it needs `yes=true`." -> Done;
@@ -71,6 +71,7 @@ struct QueueState {
     created_at: u64,
     /// The filter that workers subscribe to.
     subscription: String,
+    /// The jobs that wait for a worker, or for the end of a pause.
     waiting: Option<u64>,
     waiting_bytes: Option<u64>,
     oldest_age_ms: Option<u64>,

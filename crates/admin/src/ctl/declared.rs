@@ -16,8 +16,10 @@ use crate::api::streams::messages::{HistoryPage, StoredMessage};
 use management::queue_view::message::{PayloadEncoding, QueuedMessage};
 
 const QUEUE_OPTIONS: &[Parameter] = &[
-    option("ack-timeout", "AGE", "a worker that acknowledges nothing for so long loses its jobs (60s)"),
+    option("ack-timeout", "AGE", "a worker that keeps its oldest job for so long loses its jobs (60s)"),
     option("max-deliveries", "N", "a job that fails so often is a dead letter (5)").json(),
+    option("retry-after", "AGES", "the pauses before a failed job returns (1s,5s,30s); 0 is none"),
+    option("prefetch", "N", "a worker has at most so many jobs (auto: two, and more if it is fast)"),
     option("max-jobs", "N", "a queue with so many jobs refuses publishers").json(),
     option("max-bytes", "SIZE", "a queue of this size refuses publishers (auto)"),
     flag("allow-clean", "workers may have QoS 0 or a clean session; --allow-clean=false ends that").switch(),

@@ -311,7 +311,7 @@ impl Shard {
                 session.deliver_queued(&queued.message, &delivery, epoch, out)
             };
         debug_assert!(outcome != DeliveryOutcome::WindowFull, "the window has capacity");
-        self.sessions.left_mailbox(slot, client, queued, outcome, fx);
+        self.sessions.left_mailbox(slot, client, queued, outcome, &self.subscriptions, fx);
         if outcome != DeliveryOutcome::Sent {
             client.mailbox.pass_gap_on(&queued.message);
             return self.reporter().report_not_sent(slot, &queued.message.view(), outcome, fx);

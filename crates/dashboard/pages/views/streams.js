@@ -52,6 +52,8 @@ function limitFields(kind, old) {
   return [
     field("ack_timeout", t("Time for an acknowledgement"), "60s"),
     field("max_deliveries", t("Deliveries of a job"), "5", { type: "number" }),
+    field("retry_after", t("Pauses before a failed job returns"), "1s,5s,30s"),
+    field("prefetch", t("Jobs of one worker"), "auto"),
     field("max_jobs", t("Maximum number of jobs"), "0", { type: "number" }),
     size,
     field("allow_clean", t("Workers may have QoS 0 or a clean session"), "false", { type: "checkbox" }),

@@ -1625,8 +1625,8 @@ export const descriptions = {
   "Lists the rules that rewrite topics.": "列出主题重写规则。",
   "Replaces that list of rules.": "替换该规则列表。",
   "Lists the declared queues with their jobs and workers.": "列出声明的队列及其任务和工作进程。",
-  "Declares a queue. Fields: name, filter, ack_timeout, max_deliveries, max_jobs, max_bytes, allow_clean.":
-    "声明一个队列。字段：name、filter、ack_timeout、max_deliveries、max_jobs、max_bytes、allow_clean。",
+  "Declares a queue. Fields: name, filter, ack_timeout, max_deliveries, retry_after, prefetch, max_jobs, max_bytes, allow_clean.":
+    "声明一个队列。字段：name、filter、ack_timeout、max_deliveries、retry_after、prefetch、max_jobs、max_bytes、allow_clean。",
   "Returns a declared queue.": "返回一个声明的队列。",
   "Changes the given limits of a declared queue.": "修改声明的队列的指定限额。",
   "Deletes a declared queue. With jobs or dead letters it needs `yes=true`.": "删除声明的队列。有任务或死信时需要 `yes=true`。",

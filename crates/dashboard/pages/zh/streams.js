@@ -12,6 +12,8 @@ export const streams = {
   "When it is full": "写满时",
   "Time for an acknowledgement": "确认时限",
   "Deliveries of a job": "任务的投递次数",
+  "Pauses before a failed job returns": "失败任务重新投递前的等待时间",
+  "Jobs of one worker": "每个工作者的任务数",
   "Maximum number of jobs": "最大任务数",
   "Workers may have QoS 0 or a clean session": "允许工作者使用 QoS 0 或清除会话",
   "In progress": "处理中",

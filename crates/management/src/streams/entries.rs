@@ -1,6 +1,6 @@
 //! A stream or a queue as the REST API, manifests and exports have it.
 
-use broker::streams::declaration::{Declaration, QueueTerms, StreamTerms, Terms};
+use broker::streams::declaration::{Declaration, Pacing, QueueTerms, StreamTerms, Terms};
 use config::{AUTO_BYTES, human};
 use mqtt::tenant;
 use schemars::JsonSchema;
@@ -10,6 +10,7 @@ use crate::refusal::Mistake;
 
 const NAME_BYTES_MAX: usize = 64;
 const FILTER_BYTES_MAX: usize = 1_024;
+const PREFETCH_MAX: u16 = 1_000;
 const BYTES_MIN: u64 = 1 << 20;
 const BYTES_MAX: u64 = 1 << 44;
 const SIZES: [(&str, u64); 4] = [("GB", 1 << 30), ("MB", 1 << 20), ("KB", 1 << 10), ("", 1)];
@@ -52,11 +53,18 @@ pub struct QueueEntry {
     pub tenant: Option<String>,
     /// The topics of the jobs. It cannot change.
     pub filter: String,
-    /// A worker that acknowledges nothing for this time loses its jobs. The default is `60s`, and `0` switches it off.
+    /// A worker that does not acknowledge its oldest job in this time loses its jobs. The default is `60s`, and `0` switches it off.
     #[serde(deserialize_with = "text_or_number")]
     pub ack_timeout: Option<String>,
     /// A job is a dead letter after so many failed deliveries. The default is 5.
     pub max_deliveries: Option<u32>,
+    /// The pauses before a failed job returns; the last one is repeated. The default is `1s,5s,30s`, and `0` is none.
+    #[serde(deserialize_with = "text_or_number")]
+    pub retry_after: Option<String>,
+    /// The number of jobs that one worker may have. The default is `auto`: two, and more for a worker that needs only milliseconds.
+    #[serde(deserialize_with = "text_or_number")]
+    #[schemars(extend("type" = ["string", "integer", "null"]))]
+    pub prefetch: Option<String>,
     /// With so many waiting jobs, or dead letters, publishers are refused. The default is 0: no limit.
     pub max_jobs: Option<u32>,
     /// The same for their size. The default is `auto`: they may occupy a quarter of the smallest disk.
@@ -130,6 +138,12 @@ impl Entry {
                 filter,
                 ack_timeout: with_unit(terms.ack_timeout_secs.into(), TIMES),
                 max_deliveries: Some(terms.max_deliveries.into()),
+                retry_after: Some(pauses_text(terms.pacing)),
+                prefetch: Some(if terms.pacing.prefetch == 0 {
+                    "auto".into()
+                } else {
+                    terms.pacing.prefetch.to_string()
+                }),
                 max_jobs: Some(terms.max_jobs),
                 max_bytes: size_text(terms.max_bytes),
                 allow_clean: terms.allows_clean,
@@ -163,8 +177,32 @@ impl QueueEntry {
             max_jobs: self.max_jobs.unwrap_or(0),
             max_bytes: bytes(&self.max_bytes)?,
             allows_clean: self.allow_clean,
+            pacing: Pacing { prefetch: prefetch(&self.prefetch)?, retry_secs: pauses(&self.retry_after)? },
         })
     }
+}
+
+fn prefetch(text: &Option<String>) -> Result<u16, Mistake> {
+    let Some(text) = text.as_deref().filter(|text| *text != "auto") else { return Ok(0) };
+    let count = text.parse().ok().filter(|count| (1..=PREFETCH_MAX).contains(count));
+    count.ok_or_else(|| ("prefetch", format!("prefetch must be auto, or from 1 to {PREFETCH_MAX}")))
+}
+
+fn pauses(text: &Option<String>) -> Result<[u32; Pacing::PAUSES_MAX], Mistake> {
+    let Some(text) = text else { return Ok(Pacing::default().retry_secs) };
+    let given = text.split(',').map(|pause| seconds("retry_after", &Some(pause.to_owned()), "10s"));
+    let (given, mut all) = (given.collect::<Result<Vec<_>, _>>()?, [0; Pacing::PAUSES_MAX]);
+    if given.len() > all.len() || (given.len() > 1 && given.contains(&0)) {
+        let why = format!("retry_after must be 0, or up to {} pauses such as 1s,10s,1m", all.len());
+        return Err(("retry_after", why));
+    }
+    all[..given.len()].copy_from_slice(&given);
+    Ok(all)
+}
+
+fn pauses_text(pacing: Pacing) -> String {
+    let all = Vec::from_iter(pacing.pauses().filter_map(|secs| with_unit(secs.into(), TIMES)));
+    if all.is_empty() { "0".to_owned() } else { all.join(",") }
 }
 
 fn seconds(field: &'static str, text: &Option<String>, default: &str) -> Result<u32, Mistake> {

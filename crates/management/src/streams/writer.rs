@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use broker::replica::SessionGroup;
-use broker::streams::declaration::{Declaration, Kind, Record, Terms, home_of};
+use broker::streams::declaration::{Declaration, Kind, Pacing, Record, Terms, home_of};
 use broker::streams::keeper::reconcile;
 use broker::streams::log::{Answer, Change, Condition, Expected, Log, Query, Status};
 use futures_util::StreamExt;
@@ -96,10 +96,17 @@ impl Writer {
 
     /// Drops the edits that cannot be made, and returns their ids with the causes.
     pub fn take_mistakes(&mut self) -> Vec<(String, Mistake)> {
-        let mistakes = match self.overview {
+        let mut mistakes = Vec::new();
+        if self.overview.as_ref().is_ok_and(|it| it.lacks_pacing) {
+            let why = "prefetch and retry_after need release 0.7 on all members";
+            let paced =
+                self.edits.extract_if(.., |_, new| new.as_ref().is_some_and(|it| it.pacing() != Pacing::default()));
+            mistakes.extend(paced.map(|(id, _)| (id, ("", why.to_owned()))));
+        }
+        mistakes.extend(match self.overview {
             Ok(_) => self.limits.mistakes(&self.present, &self.edits),
             Err(why) => self.edits.keys().map(|id| (id.clone(), ("", why.to_owned()))).collect(),
-        };
+        });
         mistakes.iter().for_each(|(id, _)| _ = self.edits.remove(id));
         mistakes
     }

@@ -52,8 +52,8 @@ impl Replica {
         let answer = match (query, asker) {
             (Query::Change(change), Asker::Own(query)) if self.has_log() => {
                 let mut request = Vec::new();
-                if let Some((change, condition)) = codec::take(&mut &change[..]) {
-                    Extension::Declared(DeclaredRequest::Change(change, condition)).encode_into(&mut request);
+                if let Some((change, condition, pacing)) = codec::take(&mut &change[..]) {
+                    Extension::Declared(DeclaredRequest::Change(change, condition, pacing)).encode_into(&mut request);
                 }
                 return self.group.propose(ProposalOrigin::Declared(query), request);
             }
@@ -64,13 +64,13 @@ impl Replica {
             }
             (query, Asker::Own(number)) if self.is_guest() => return self.forward_declared_query(number, query, now),
             _ if !is_usable => None,
-            (Query::Survey(audience), _) => {
+            (Query::Survey(_), _) => {
                 let all = self.sessions().declared.by_slot.iter().map(|(slot, own)| (*slot, own));
-                self.survey(self.sessions().statuses(all, audience == Audience::Operator, clocks), now)
+                self.survey(self.sessions().statuses(all, clocks), now)
             }
             (Query::SurveyOf(ids), _) => {
                 let named = ids.iter().filter_map(|id| self.sessions().find_declared(id));
-                self.survey(self.sessions().statuses(named, true, clocks), now)
+                self.survey(self.sessions().statuses(named, clocks), now)
             }
             (Query::Excess(id, terms), _) => {
                 let (sessions, found) = (self.sessions(), self.sessions().find_declared(&id));
@@ -87,7 +87,8 @@ impl Replica {
 
     fn survey(&self, all: Vec<Status>, now: Now) -> Option<Answer> {
         let is_stale = self.mode != ReplicaMode::Ready || self.group.leader(now).is_none();
-        Some(Answer::Survey(Survey { takes_declarations: true, all, is_stale }))
+        let pacings = self.sessions().has_version_6().then(|| all.iter().map(|it| it.declaration.pacing()).collect());
+        Some(Answer::Survey(Survey { takes_declarations: true, all, is_stale, pacings }))
     }
 
     fn answer_declared(&mut self, asker: Asker, answer: Option<Answer>) {
@@ -180,29 +181,20 @@ fn take_some(mut all: impl Iterator<Item = QueueItem>, messages_max: usize) -> (
 }
 
 impl Sessions {
-    /// With `finds_all_jobs`, one pass over all sessions also finds the jobs of absent workers, and of those that have unsubscribed.
     pub(crate) fn statuses<'a>(
         &self,
         of: impl IntoIterator<Item = (u32, &'a Declared)>,
-        finds_all_jobs: bool,
         clocks: (u64, u64),
     ) -> Vec<Status> {
-        let mut all = Vec::from_iter(of.into_iter().map(|(slot, own)| self.status(slot, own, clocks)));
-        let mut jobs = None;
-        for status in all.iter_mut().filter(|it| finds_all_jobs && it.declaration.kind() == Kind::Queue) {
-            let jobs = jobs.get_or_insert_with(|| self.count_shared_in_flight());
-            status.working = jobs.get(&group_tag(&status.declaration.subscription())).copied().unwrap_or(0);
-        }
-        all
+        let jobs = self.count_shared_in_flight();
+        of.into_iter().map(|(slot, own)| self.status(slot, own, &jobs, clocks)).collect()
     }
 
     /// Counts the unacknowledged messages by the tag of their shared group. A job is never in a backlog, and a packed queue has no window.
     fn count_shared_in_flight(&self) -> BTreeMap<u32, u64> {
         let mut counts = BTreeMap::new();
-        for (_, session) in self.table.iter() {
-            if let SessionQueue::Open(queue) = &session.queue
-                && queue.shared_group_count() > 0
-            {
+        for (_, session) in self.holders() {
+            if let SessionQueue::Open(queue) = &session.queue {
                 let shared = queue.window.iter().filter(|item| item.group != 0 && item.stored.is_some());
                 shared.for_each(|item| *counts.entry(item.group).or_default() += 1);
             }
@@ -210,10 +202,11 @@ impl Sessions {
         counts
     }
 
-    fn status(&self, slot: u32, Declared { declaration, extent, .. }: &Declared, clocks: (u64, u64)) -> Status {
+    fn status(&self, slot: u32, own: &Declared, jobs: &BTreeMap<u32, u64>, clocks: (u64, u64)) -> Status {
+        let Declared { declaration, extent, .. } = own;
         let (queue, key) = (self.table[slot].queue(), declaration.subscription());
         let key = if declaration.kind() == Kind::Queue { key.as_str() } else { "" };
-        let (waiting, workers) = (self.work_queues.get(key), || self.workers(key, 0));
+        let waiting = self.work_queues.get(key);
         let time = |item: QueueItem| item.stored_at(clocks).saturating_mul(1_000);
         let is_full = |owner| self.crowded.get(&owner).is_some_and(Option::is_some);
         Status {
@@ -225,8 +218,8 @@ impl Sessions {
             is_full: is_full(QueueOwner::Session(slot)) || is_full(QueueOwner::Group(key.into())),
             waiting: waiting.map_or(Amount::default(), |it| Amount { count: it.len(), bytes: it.bytes() }),
             waiting_since: waiting.and_then(|it| Some(it.backlog.front()?.stored?.created)),
-            working: workers().map(|it| self.table[it.session()].queue().shared_group_count()).sum(),
-            workers: workers().count() as u32,
+            working: jobs.get(&group_tag(key)).copied().filter(|_| !key.is_empty()).unwrap_or(0),
+            workers: self.workers(key, 0).count() as u32,
         }
     }
 }

@@ -74,7 +74,8 @@ impl Replica {
             return;
         }
         let (is_leader, sessions) = (self.is_in_charge_of_queues(now), self.group.machine_mut());
-        for key in sessions.work_queues.keys().cloned().collect::<Vec<_>>() {
+        let waiting = sessions.work_queues.iter().filter(|(_, queue)| queue.backlog.len > 0);
+        for key in Vec::from_iter(waiting.map(|(key, _)| key.clone())) {
             for (shard, notices) in sessions.notices.iter_mut().enumerate() {
                 notices.push(Notice::Offer { key: key.clone(), is_in_charge: is_leader && shard == 0 });
             }

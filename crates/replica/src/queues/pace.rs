@@ -21,7 +21,12 @@ impl DeliveryRate {
     }
 
     pub fn recent_count(self, time: u64) -> usize {
-        self.advanced_to(time).taken.into_iter().map(usize::from).sum()
+        self.advanced_to(time).latest_count()
+    }
+
+    /// The recent count at the last acknowledgement.
+    pub fn latest_count(self) -> usize {
+        self.taken.into_iter().map(usize::from).sum()
     }
 
     fn advanced_to(self, time: u64) -> DeliveryRate {

@@ -1,5 +1,6 @@
 //! The queue of a replicated session. Each message has a position, from which every node derives the same packet identifier.
-//! The messages that a connection has got are the *window*; the others are the *backlog*.
+//! The messages that a connection has got are the *window*; the others are the *backlog*. The window of a work queue has the
+//! jobs that pause.
 
 use std::collections::VecDeque;
 
@@ -20,6 +21,8 @@ pub(crate) const AHEAD: usize = 1_024;
 const AHEAD_BYTES: u64 = 1 << 20;
 /// Maximum number of QoS 1 and 2 messages that one request to shorten a queue drops.
 pub(crate) const SHORTENED_MAX: u64 = 32_768;
+/// The position of a job that pauses is this value, plus the end of its pause by the clock of the log.
+const PAUSED: u64 = 1 << 62;
 
 pub fn packet_id(position: u64) -> u16 {
     (position % PACKET_IDS) as u16 + 1
@@ -148,8 +151,30 @@ impl Queue {
     }
 
     /// Adds an item that was loaded from a checkpoint or snapshot.
-    pub fn restore(&mut self, item: QueueItem) {
-        if item.position < self.handed { self.insert_into_window(item) } else { self.backlog.push(&item) }
+    pub fn restore(&mut self, item: QueueItem, has_pauses: bool) {
+        let is_of_window = item.position < self.handed || (has_pauses && item.position >= PAUSED);
+        if is_of_window { self.insert_into_window(item) } else { self.backlog.push(&item) }
+    }
+
+    pub fn pause(&mut self, job: QueueItem, until: u64) {
+        self.insert_into_window(QueueItem { position: PAUSED + until, ..job });
+    }
+
+    pub fn resumes_at(&self) -> Option<u64> {
+        self.window.front().map(|job| job.position - PAUSED)
+    }
+
+    /// Puts the jobs whose pause is over before the other ones.
+    pub fn resume(&mut self, time: u64) {
+        let count = self.window.partition_point(|job| job.position - PAUSED <= time);
+        let due: Backlog = self.window.drain(..count).map(|job| QueueItem { position: 0, ..job }).collect();
+        self.take_from_window(due);
+    }
+
+    fn take_from_window(&mut self, items: Backlog) {
+        self.window_bytes -= items.bytes;
+        self.window_grouped -= items.grouped;
+        self.backlog.prepend(items);
     }
 
     /// Adds a message that was sent with this packet identifier before the session came into the Raft log.
@@ -277,9 +302,7 @@ impl Queue {
         if self.window.back().is_some_and(|last| last.position >= sent) {
             let first = self.count_before(sent);
             let unsent: Backlog = self.window.drain(first..).collect();
-            self.window_bytes -= unsent.bytes;
-            self.window_grouped -= unsent.grouped;
-            self.backlog.prepend(unsent);
+            self.take_from_window(unsent);
         }
     }
 }

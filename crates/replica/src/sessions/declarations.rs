@@ -4,7 +4,7 @@ use consensus::codec::Raw;
 use consensus::{JournaledBytes, NodeKey};
 use model::Options;
 use model::ending::NEVER;
-use streams::declaration::{Declaration, Kind, Terms, home_of};
+use streams::declaration::{Declaration, Kind, Pacing, Terms, home_of};
 use streams::log::{Change, Condition, Expected, Extent, Failure, History};
 
 use super::Sessions;
@@ -22,13 +22,20 @@ impl Sessions {
         proposal: JournaledBytes<'_>,
     ) {
         match request {
-            DeclaredRequest::Change(change, condition) if self.has_version_6() && !self.holds(condition, &change) => {
+            DeclaredRequest::Change(change, condition, _)
+                if self.has_version_6() && !self.holds(condition, &change) =>
+            {
                 self.work.needs_new_version = true
             }
-            DeclaredRequest::Change(change, _) => self.apply_change(from, change, proposal),
+            DeclaredRequest::Change(Change::Declare(mut new), _, pacing) if self.has_version_6() => {
+                self.work.needs_new_version |= pacing != Pacing::default();
+                new.set_pacing(pacing);
+                self.declare(from, &new)
+            }
+            DeclaredRequest::Change(change, ..) => self.apply_change(from, change, proposal),
             DeclaredRequest::Abandoned(handle, sent) => {
                 self.attached_slot(from, handle)
-                    .inspect(|slot| self.fail_oldest_job(*slot, sent, Failure::Disconnected));
+                    .inspect(|slot| self.fail_oldest_job(*slot, sent, Failure::Disconnected, false));
             }
             DeclaredRequest::Rejected(handle, id, cause) => {
                 self.attached_slot(from, handle).inspect(|slot| self.reject_job(*slot, id, cause));
@@ -61,11 +68,8 @@ impl Sessions {
         };
         let (lost, steps) = match (present.filter(|_| keeps_data), terms) {
             (Some((slot, own)), None) => {
-                let searched = if own.declaration.kind() == Kind::Queue { self.table.len() as u64 } else { 0 };
-                (
-                    self.statuses([(slot, own)], true, (self.at.time, self.at.unix)).iter().map(|it| it.count()).sum(),
-                    searched,
-                )
+                let statuses = self.statuses([(slot, own)], (self.at.time, self.at.unix));
+                (statuses.iter().map(|it| it.count()).sum(), self.holders.len() as u64)
             }
             (Some((slot, own)), Some(Terms::Stream(terms))) => {
                 (self.excess(slot, own, terms, (self.at.time, self.at.unix)), own.extent.items.count)
@@ -123,6 +127,7 @@ impl Sessions {
             _ => return,
         };
         let (former, filter) = (own.declaration.subscription(), declaration.subscription());
+        let has_other_pauses = own.declaration.pacing().retry_secs != declaration.pacing().retry_secs;
         let declaration = Declaration { created_at: own.declaration.created_at, ..declaration.clone() };
         let (owner, own) = (QueueOwner::Session(slot), Declared { declaration, ..own });
         // The queue leaves the totals for a moment, as its refusal depends on its limits and its filter.
@@ -137,7 +142,11 @@ impl Sessions {
         self.account_queue_change(&owner, QueueFill::default(), fill(self), 0);
         match own.declaration.kind() {
             Kind::Stream => _ = self.trim_stream(slot, own, u64::MAX),
+            Kind::Queue if has_other_pauses => self.change_work_queue(&filter, |editor| editor.queue.resume(u64::MAX)),
             Kind::Queue => self.change_work_queue(&filter, |_| {}),
+        }
+        if self.has_version_6() && self.declared.queue(&filter).is_some() {
+            self.serve_jobs(&filter, None);
         }
     }
 

@@ -46,7 +46,7 @@ impl Sessions {
         let Some(members) = self.filters.groups.get(key) else {
             self.trace_step(arrival, (None, Some(key)), QueueStepKind::Yielded);
             // Another subgroup may have members. Use the relay queue, because a shard that forwards the message could crash.
-            if self.group.is_subgroup() && arrival.stored.qos > 0 {
+            if self.group.is_subgroup() && self.shared_qos(key, &arrival.stored) > 0 {
                 let is_inherited = matches!(reach, FrameRecipients::Picks(1..));
                 return self.relay(
                     self.group,
@@ -118,7 +118,7 @@ impl Sessions {
         let absent = self.absent_reader(key, &arrival.stored, message.as_ref()).map(|member| (member, 0));
         let new = || Some((self.newly_connected_member(key, attempt)?, step.to_affinity()));
         if let Some((member, affinity)) = absent.or_else(new) {
-            let options = delivery_options(member, &self.table[member.session()], &arrival.stored).pack();
+            let options = self.member_options(key, member, &arrival.stored);
             let like = QueueItem { options, group, affinity, ..QueueItem::default() };
             self.trace_step(arrival, (Some(member.session()), Some(key)), QueueStepKind::Queued);
             self.change_queue(member.session(), |editor| editor.publish(arrival, like));
@@ -210,10 +210,20 @@ impl Sessions {
 
     pub(super) fn assign_to_member(&mut self, key: &str, member: Target, item: QueueItem) {
         if let Some(stored) = item.stored {
-            let options = delivery_options(member, &self.table[member.session()], &stored).pack();
+            let options = self.member_options(key, member, &stored);
             self.trace_items([item], (Some(member.session()), Some(key)), QueueStepKind::Queued);
             self.change_queue(member.session(), |editor| editor.push(&stored.into(), QueueItem { options, ..item }));
         }
+    }
+
+    /// A job has at least QoS 1, as only an acknowledgement settles it.
+    fn shared_qos(&mut self, key: &str, stored: &JournalMessage) -> u8 {
+        stored.qos.max(u8::from(stored.qos == 0 && self.declared.queue(key).is_some() && self.uses_version_6()))
+    }
+
+    pub(super) fn member_options(&mut self, key: &str, member: Target, stored: &JournalMessage) -> u32 {
+        let stored = JournalMessage { qos: self.shared_qos(key, stored), ..*stored };
+        delivery_options(member, &self.table[member.session()], &stored).pack()
     }
 
     /// Handles a member that leaves a shared group. The last member keeps the group's queued messages. A subgroup cannot see the
@@ -276,7 +286,10 @@ impl Sessions {
     }
 
     pub(super) fn take_work_queue(&mut self, key: &str) -> Backlog {
-        self.change_work_queue(key, |editor| std::mem::take(&mut editor.queue.backlog))
+        self.change_work_queue(key, |editor| {
+            editor.queue.resume(u64::MAX);
+            std::mem::take(&mut editor.queue.backlog)
+        })
     }
 
     /// Hands some messages of a group's work queue to a shard, for members without replicated sessions.
@@ -306,7 +319,8 @@ impl Sessions {
         for item in session.queue().iter(0).filter(|item| may_return_to_group(item, sent)) {
             let key = || {
                 let own = session.subscriptions.iter().map(|s| &*s.filter).chain(with_members);
-                own.chain(self.filters.groups.keys().map(|key| &**key)).find(|key| group_tag(key) == item.group)
+                let others = self.key_of_job(session, &item).into_iter().chain(self.filters.groups.keys());
+                own.chain(others.map(|key| &**key)).find(|key| group_tag(key) == item.group)
             };
             groups.entry(item.group).or_insert_with(|| (key().map(Arc::<str>::from), Backlog::default())).1.push(&item);
         }
@@ -323,6 +337,10 @@ impl Sessions {
             };
             self.trace_items(items.iter(unsearched(items.len)), (None, Some(&*key)), QueueStepKind::Queued);
             self.change_work_queue(&key, |editor| editor.queue.backlog.prepend(items));
+            if self.declared.queue(&key).is_some() && self.uses_version_6() {
+                self.serve_jobs(&key, None);
+                continue;
+            }
             let members =
                 self.filters.groups.get(&key).into_iter().flat_map(|all| all.connected_from(self.at.index as u32));
             members.collect::<Vec<_>>().into_iter().for_each(|member| self.serve_group_member(&key, member));

@@ -1,17 +1,16 @@
-//! The jobs of declared queues (ADR 0155). A job whose delivery has failed is a *suspect*. It goes to another worker if there is one,
-//! and only while that has no other job. So a further failure is certainly its own.
+//! The jobs of declared queues, their failures and their dead letters (ADR 0155, 0180). A job whose delivery has failed is a *suspect*.
+//! After a pause it goes to another worker if there is one, and only while that has no other job. So a further failure is certainly its own.
+
+use std::sync::Arc;
 
 use model::routing::frame::{FrameRecipients, HOPS_MAX};
 use model::routing::groups::{MemberSelector, group_tag, stable_hash};
-use model::routing::subscription::Target;
 use model::{ConnectionEndCause, QueueStepKind};
+use mqtt::tenant;
 use streams::declaration::QueueTerms;
 use streams::log::{Failure, Form, ItemId};
 
 use super::Sessions;
-use super::groups::SERVED_MAX;
-use super::messages::delivery_options;
-use crate::queues::backlog::Backlog;
 use crate::queues::item::{ArrivingMessage, QueueItem};
 use crate::queues::queue::packet_id;
 use crate::session::{DetachReason, Session};
@@ -19,21 +18,23 @@ use crate::session::{DetachReason, Session};
 /// The `affinity` of a suspect is this value, plus its failures times [`WORKERS`], plus a hash of its last worker. That field stays
 /// with a job in relay queues and imports. The range ends below that of [`model::routing::groups::PassStep`].
 const SUSPECT: u32 = 0xff80_0000;
-const WORKERS: u32 = 1 << 15;
-/// Maximum number of suspects that later jobs overtake.
-const HELD_MAX: u64 = 16;
+pub(super) const WORKERS: u32 = 1 << 15;
 
-fn failures(affinity: u32) -> u8 {
+pub(super) fn failures(affinity: u32) -> u8 {
     let count = affinity.saturating_sub(SUSPECT) / WORKERS;
     if count <= QueueTerms::DELIVERIES_MAX.into() { count as u8 } else { 0 }
 }
 
-fn worker_hash(session: &Session) -> u32 {
+fn after_failure(job: QueueItem, worker: u32) -> QueueItem {
+    QueueItem { affinity: SUSPECT + u32::from(failures(job.affinity) + 1) * WORKERS + worker, ..job }
+}
+
+pub(super) fn worker_hash(session: &Session) -> u32 {
     (stable_hash(session.id.as_bytes()) % u64::from(WORKERS)) as u32
 }
 
 /// A number that changes whenever the connection of a session acknowledges a message.
-pub(crate) fn progress_of(session: &Session) -> u64 {
+fn progress_of(session: &Session) -> u64 {
     let queue = session.queue();
     let acknowledged = queue.handed.wrapping_sub(queue.window.len() as u64);
     acknowledged.wrapping_add((queue.window.iter().filter(|item| item.stored.is_none()).count() as u64) << 48)
@@ -56,11 +57,11 @@ impl Sessions {
             (MemberSelector::Sticky(token), _) => (0, (token % u64::from(SUSPECT)) as u32 + 1),
         };
         let job = QueueItem { group: group_tag(key), affinity, ..QueueItem::default() }.with_form(Form::Message);
-        let waiting = self.work_queues.get(key).and_then(|queue| queue.backlog.front());
+        let waiting = self.next_job(key);
         let worker = waiting.map_or_else(|| self.free_worker(key, &job, turn, &[]), |_| None);
         self.trace_step(arrival, (worker.map(|it| it.session()), Some(key)), QueueStepKind::Queued);
         if let Some(worker) = worker {
-            let options = delivery_options(worker, &self.table[worker.session()], &arrival.stored).pack();
+            let options = self.member_options(key, worker, &arrival.stored);
             return self.change_queue(worker.session(), |editor| editor.push(arrival, QueueItem { options, ..job }));
         }
         self.change_work_queue(key, |editor| editor.push(arrival, job));
@@ -69,91 +70,53 @@ impl Sessions {
         }
     }
 
-    /// The connected members that may have jobs, beginning with that of this number.
-    pub(crate) fn workers(&self, key: &str, turn: u32) -> impl Iterator<Item = Target> {
-        let allows_qos0 = self.declared.queue(key).is_some_and(|(_, terms)| terms.allows_clean);
-        let members = self.filters.groups.get(key).into_iter().flat_map(move |all| all.connected_from(turn));
-        members.filter(move |member| allows_qos0 || member.options().qos > 0)
+    pub(crate) fn next_job(&self, key: &str) -> Option<QueueItem> {
+        self.work_queues.get(key)?.backlog.front()
     }
 
-    /// The workers that a suspect may go to.
-    fn other_workers(&self, key: &str, job: &QueueItem) -> impl Iterator<Item = Target> {
-        let (hash, turn) = (job.affinity % WORKERS, failures(job.affinity).into());
-        let is_other = move |it: &Target| worker_hash(&self.table[it.session()]) != hash;
-        let has_others = self.workers(key, 0).any(|it| is_other(&it));
-        self.workers(key, turn).filter(move |it| !has_others || is_other(it))
+    /// Like [`Sessions::has_version_6`], for a rule that is about to change an outcome.
+    pub(super) fn uses_version_6(&mut self) -> bool {
+        self.work.needs_new_version |= self.has_version_6();
+        self.has_version_6()
     }
 
-    fn free_worker(&self, key: &str, job: &QueueItem, turn: u32, reserved: &[Target]) -> Option<Target> {
-        let takes = |worker: &Target| self.takes_job(*worker, job) && !reserved.contains(worker);
-        match job.affinity {
-            0 => self.workers(key, turn).find(takes),
-            own if failures(own) == 0 => self.workers(key, own - 1).next().filter(takes),
-            _ => self.other_workers(key, job).find(takes),
-        }
+    /// The declared queue from which a session has got this item. Two keys may have one tag, so a subscription or the tenant decides.
+    pub(super) fn key_of_job(&self, session: &Session, item: &QueueItem) -> Option<&Arc<str>> {
+        let mut keys = item.stored.map(|_| self.declared.keys_with_tag(item.group))?;
+        let own = keys.clone().find(|key| session.subscriptions.binary_search_by(|it| it.filter.cmp(key)).is_ok());
+        let is_within_reach = |key: &str| !tenant::is_reserved(&session.id) || tenant::is_same_owner(&session.id, key);
+        own.or_else(|| keys.find(|key| self.has_version_6() && is_within_reach(key)))
     }
 
-    /// A job never waits in the backlog of a worker, where other messages could displace it.
-    fn takes_job(&self, worker: Target, job: &QueueItem) -> bool {
-        let queue = self.table[worker.session()].queue();
-        let first = queue.window.iter().find(|item| item.group == job.group);
-        first.is_none_or(|first| failures(first.affinity) == 0 && failures(job.affinity) == 0)
-            && queue.hands_over_next(self.at.time)
-            && self.member_has_capacity(worker)
-    }
-
-    /// Gives waiting jobs to workers. With `only`, the others are known to have no capacity for an ordinary job.
-    #[inline(never)]
-    pub(super) fn serve_jobs(&mut self, key: &str, mut only: Option<Target>) {
-        let (mut held, mut reserved) = (Backlog::default(), Vec::new());
-        let allows_qos0 = self.declared.queue(key).is_some_and(|(_, terms)| terms.allows_clean);
-        let turns = self.workers(key, 0).next().map_or(0, |_| SERVED_MAX as u32);
-        for turn in 0..turns {
-            let Some(job) = self.work_queues.get(key).and_then(|queue| queue.backlog.front()) else { break };
-            only = only.filter(|it| job.affinity == 0 && (allows_qos0 || it.options().qos > 0));
-            let worker = match only {
-                Some(worker) => self.takes_job(worker, &job).then_some(worker),
-                None => self.free_worker(key, &job, turn.wrapping_add(self.at.index as u32), &reserved),
-            };
-            if worker.is_none() && (failures(job.affinity) == 0 || held.len >= HELD_MAX) {
-                break;
-            }
-            self.change_work_queue(key, |editor| editor.queue.backlog.pop());
-            if let Some(worker) = worker {
-                self.assign_to_member(key, worker, job);
-            } else {
-                // One worker gets no further jobs, so that it becomes free for the suspect.
-                let waiting_for = self.other_workers(key, &job).find(|it| !reserved.contains(it));
-                reserved.extend(waiting_for);
-                held.push(&job);
-            }
-        }
-        if held.len > 0 {
-            self.change_work_queue(key, |editor| editor.queue.backlog.prepend(held));
-        }
-    }
-
-    /// The declared queue from which a session has got this item.
     pub(super) fn queue_of_job(&self, session: &Session, item: &QueueItem) -> Option<(u32, QueueTerms)> {
-        let own = session.subscriptions.iter().filter(|_| item.group != 0 && item.stored.is_some());
-        own.filter(|it| group_tag(&it.filter) == item.group).find_map(|it| self.declared.queue(&it.filter))
+        self.declared.queue(self.key_of_job(session, item)?)
     }
 
-    /// Counts a failure for the oldest job that a connection has got before position `sent`, as it is about to end.
-    pub(super) fn fail_oldest_job(&mut self, slot: u32, sent: u64, cause: Failure) {
-        let (session, queue) = (&self.table[slot], self.table[slot].queue());
+    /// Counts a failure for the oldest job that a connection has got before position `sent`, as it is about to end. With `has_moved`
+    /// its client has connected to another node, perhaps because the former one is lost.
+    pub(super) fn fail_oldest_job(&mut self, slot: u32, sent: u64, cause: Failure, has_moved: bool) {
+        let (session, queue, is_new) = (&self.table[slot], self.table[slot].queue(), self.has_version_6());
         let mut got = queue.window.iter().enumerate().take_while(|(_, item)| item.position < sent);
+        let can_fail = |it: &(u32, QueueTerms)| !is_new || cause != Failure::TimedOut || it.1.ack_timeout_secs > 0;
         let Some((at, job, (letters, terms))) =
-            got.find_map(|(at, it)| Some((at, *it, self.queue_of_job(session, it)?)))
+            got.find_map(|(at, it)| Some((at, *it, self.queue_of_job(session, it).filter(can_fail)?)))
         else {
             return;
         };
-        let (count, hash) = (failures(job.affinity) + 1, worker_hash(session));
+        let (count, mut hash) = (failures(job.affinity) + 1, worker_hash(session));
         // A crash also loses the last acknowledgements, so a later job may be to blame. The suspect gets a try alone.
-        let is_in_doubt = count == 1 && cause == Failure::Disconnected && got.any(|(_, it)| it.group == job.group);
-        let is_dead = count >= terms.max_deliveries && !is_in_doubt;
+        let has_excuse = (has_moved && is_new) || got.any(|(_, it)| it.group == job.group);
+        let is_dead = count >= terms.max_deliveries && !(count == 1 && cause == Failure::Disconnected && has_excuse);
+        // A job with QoS 2 stays with its worker, and cannot pause. It notes the time instead, and fails only once in a pause.
+        if self.uses_version_6() && job.qos() == 2 {
+            hash = (self.at.time / 1_000) as u32 % WORKERS;
+            if hash.wrapping_sub(job.affinity) % WORKERS < terms.pacing.pause_after(count - 1).min(WORKERS / 2) {
+                return;
+            }
+        }
+        let pauses = !is_dead && job.qos() == 1 && self.pause_job(letters, terms, after_failure(job, hash));
         self.change_queue(slot, |editor| match job.qos() {
-            _ if !is_dead => editor.queue.window[at].affinity = SUSPECT + u32::from(count) * WORKERS + hash,
+            _ if !is_dead && !pauses => editor.queue.window[at] = after_failure(job, hash),
             // The worker may have the packet identifier, which a PUBREL frees.
             2 => editor.queue.mark_pubrec_received(packet_id(job.position)),
             _ => _ = editor.queue.remove_by_packet_id(packet_id(job.position)),
@@ -163,11 +126,32 @@ impl Sessions {
         }
     }
 
-    /// Makes a job a dead letter. The next request removes it from the session.
+    /// Lets a job pause, or makes it a dead letter. The next request removes it from the session.
     pub(super) fn reject_job(&mut self, slot: u32, id: u16, cause: Failure) {
-        let job = self.table[slot].queue().in_flight(id);
-        if let Some((job, (letters, _))) = job.and_then(|it| Some((it, self.queue_of_job(&self.table[slot], &it)?))) {
+        let (session, job) = (&self.table[slot], self.table[slot].queue().in_flight(id));
+        let Some((job, (letters, terms))) = job.and_then(|it| Some((it, self.queue_of_job(session, &it)?))) else {
+            return;
+        };
+        let (suspect, has_tries) =
+            (after_failure(job, worker_hash(session)), failures(job.affinity) + 1 < terms.max_deliveries);
+        if !(self.uses_version_6() && cause.may_pass() && has_tries && self.pause_job(letters, terms, suspect)) {
             self.add_dead_letter(letters, job, cause);
+        }
+    }
+
+    /// Gives a suspect back to the queue in this slot. Returns false if that has no pauses.
+    fn pause_job(&mut self, slot: u32, terms: QueueTerms, job: QueueItem) -> bool {
+        let secs = if self.has_version_6() { terms.pacing.pause_after(failures(job.affinity)) } else { 0 };
+        let (key, until) =
+            (self.declared.by_slot[&slot].declaration.subscription(), u64::from(secs) * 1_000 + self.at.time);
+        (secs > 0).then(|| self.change_work_queue(&key, |editor| editor.queue.pause(job, until))).is_some()
+    }
+
+    /// Release 0.6 loads the jobs that pause as waiting ones, and keeps their positions. So each change of the version clears those.
+    pub(super) fn end_all_pauses(&mut self) {
+        for key in Vec::from_iter(self.declared.keys().cloned()) {
+            let jobs = self.take_work_queue(&key).iter(0).map(|job| QueueItem { position: 0, ..job }).collect();
+            self.change_work_queue(&key, |editor| editor.queue.backlog = jobs);
         }
     }
 
@@ -180,9 +164,36 @@ impl Sessions {
         self.change_work_queue(key, |editor| editor.queue.backlog.remove_expired(unix, false));
     }
 
+    /// The same for the backlog of a session: a relay queue, or an absent worker. The caller removes them.
+    pub(super) fn expire_held_jobs(&mut self, slot: u32) {
+        if self.declared.has_queues() && self.holders.contains(&slot) && self.uses_version_6() {
+            let (session, queue) = (&self.table[slot], self.table[slot].queue());
+            let expired = queue.backlog.iter(0).filter(|it| it.expires_at() <= self.at.unix);
+            for (letters, job) in
+                Vec::from_iter(expired.filter_map(|it| Some((self.queue_of_job(session, &it)?.0, it))))
+            {
+                self.add_dead_letter(letters, QueueItem { affinity: 0, ..job }, Failure::Expired);
+            }
+        }
+    }
+
+    /// For the oldest job of a session that has a time-out: a number that changes when it or an earlier message is acknowledged, and that
+    /// time-out. Before version 6 any acknowledgement counts.
+    pub(crate) fn timed_progress(&self, session: &Session) -> Option<(u64, u32)> {
+        session.queue().window.iter().zip(0..).find_map(|(job, earlier): (_, u64)| {
+            let secs = Some(self.queue_of_job(session, job)?.1.ack_timeout_secs).filter(|secs| *secs > 0)?;
+            let own = job.item_id().sum ^ (earlier << 16 | u64::from(packet_id(job.position)));
+            Some((if self.has_version_6() { own } else { progress_of(session) }, secs))
+        })
+    }
+
     pub(super) fn time_out_worker(&mut self, slot: u32, progress: u64) {
-        if progress_of(&self.table[slot]) == progress {
-            self.fail_oldest_job(slot, u64::MAX, Failure::TimedOut);
+        let is_stuck = match self.uses_version_6() {
+            true => self.timed_progress(&self.table[slot]).is_some_and(|(own, _)| own == progress),
+            false => progress_of(&self.table[slot]) == progress,
+        };
+        if is_stuck {
+            self.fail_oldest_job(slot, u64::MAX, Failure::TimedOut, false);
             self.evict_connection(slot, ConnectionEndCause::AckTimeout, DetachReason::Disconnected);
         }
     }

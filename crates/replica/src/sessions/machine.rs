@@ -109,6 +109,12 @@ impl Sessions {
             self.expire_session(slot);
             return true;
         }
+        if let Some((_, key)) = self.pauses.first().filter(|(at, _)| *at <= self.at.time).cloned() {
+            let time = self.at.time;
+            self.change_work_queue(&key, |editor| editor.queue.resume(time));
+            self.serve_jobs(&key, None);
+            return true;
+        }
         self.timers_run.1 += 1;
         self.timers_run.1 <= DUE_MAX && self.publish_orphaned_will()
     }
@@ -213,7 +219,8 @@ impl Machine for Sessions {
     }
 
     fn due_at(&self) -> Option<u64> {
-        self.timers.first().map(|timer| timer.at).into_iter().chain(self.wills.due_at()).min()
+        let timers = [self.timers.first().map(|timer| timer.at), self.pauses.first().map(|(at, _)| *at)];
+        timers.into_iter().flatten().chain(self.wills.due_at()).min()
     }
 
     fn is_ending(&self) -> bool {

@@ -153,7 +153,7 @@ impl Sessions {
     /// Frees a session for a new connection, which is on this node and shard. Returns false if the session has ended.
     fn free_for_new_connection(&mut self, slot: u32, cause: ConnectionEndCause, shard: (NodeKey, u16)) -> bool {
         if self.table[slot].is_attached() {
-            self.fail_oldest_job(slot, u64::MAX, Failure::Disconnected);
+            self.fail_oldest_job(slot, u64::MAX, Failure::Disconnected, self.table[slot].node != shard.0);
             self.evict_connection(slot, cause, DetachReason::Disconnected);
         } else {
             self.expire_session(slot);

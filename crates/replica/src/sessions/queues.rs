@@ -83,6 +83,7 @@ pub(super) struct QueueFill {
     pub is_full: bool,
     /// See [`QueueLimits::holds`].
     holds: bool,
+    has_shared: bool,
 }
 
 impl QueueFill {
@@ -91,7 +92,8 @@ impl QueueFill {
         let in_flight = queue.window.len().min(limits.in_flight.into()) as u64;
         let is_full = limits.refuses && limits.are_reached(len - in_flight, bytes);
         let is_crowded = is_full || (limits.bytes > 0 && bytes * 100 / CROWDED_PERCENT >= limits.bytes);
-        QueueFill { len, bytes, is_crowded, is_full, holds: is_full && limits.holds() }
+        let (holds, has_shared) = (is_full && limits.holds(), queue.shared_group_count() > 0);
+        QueueFill { len, bytes, is_crowded, is_full, holds, has_shared }
     }
 }
 
@@ -180,6 +182,7 @@ impl Sessions {
         }
         session.dropped = session.dropped.saturating_add(dropped as u32);
         self.account_queue_change(&QueueOwner::Session(slot), before, after, dropped);
+        self.roster.touch(slot);
         if let Some(items) = reported {
             self.report_drops(slot, items, DropReason::QueueFull);
         }
@@ -203,8 +206,9 @@ impl Sessions {
                 QueueLimits { count, refuses: limits.refuses || is_served, ..limits }
             }),
         };
-        // Positions have no meaning in a work queue, and are not stored in snapshots.
+        // Positions have no meaning in the backlog of a work queue.
         queue.next = 0;
+        queue.resumes_at().inspect(|at| _ = self.pauses.remove(&(*at, key.clone())));
         let mut editor = QueueEditor {
             queue: &mut queue,
             flow: FlowControl::Stopped,
@@ -214,7 +218,7 @@ impl Sessions {
             is_only_reader: false,
         };
         let (result, (count, bytes)) = (change(&mut editor), editor.published);
-        debug_assert!(queue.window.is_empty(), "no connection gets messages directly from a work queue");
+        self.pauses.extend(queue.resumes_at().map(|at| (at, key.clone())));
         let earlier = (self.has_version_3().then_some(earlier_qos0), self.has_version_6().then_some(before));
         let report =
             |item| self.trace_items([item], (None, Some(&*key)), QueueStepKind::Dropped(DropReason::QueueFull));
@@ -290,7 +294,8 @@ impl Sessions {
 
     /// Adds queue items that were loaded from a checkpoint or snapshot.
     pub(crate) fn restore_items(&mut self, owner: &QueueOwner, items: Vec<QueueItem>) {
-        let add = |queue: &mut Queue| items.into_iter().for_each(|item| queue.restore(item));
+        let has_pauses = owner.slot().is_none() && self.has_version_6();
+        let add = |queue: &mut Queue| items.into_iter().for_each(|item| queue.restore(item, has_pauses));
         match owner {
             QueueOwner::Group(key) => self.change_work_queue(key, |editor| add(editor.queue)),
             QueueOwner::Session(slot) => {
@@ -324,6 +329,9 @@ impl Sessions {
         self.work.freed += before.bytes.saturating_sub(after.bytes);
         if (before.is_crowded, before.is_full, before.holds) != (after.is_crowded, after.is_full, after.holds) {
             self.update_nearly_full_queues(owner, after);
+        }
+        if let (QueueOwner::Session(slot), true) = (owner, before.has_shared != after.has_shared) {
+            _ = if after.has_shared { self.holders.insert(*slot) } else { self.holders.remove(slot) };
         }
         self.count_drops(owner, DropReason::QueueFull, dropped);
         debug_assert!(self.used_queues <= self.queued, "each queue that counts as used has a message");

@@ -1,5 +1,7 @@
 //! Random requests, some of them damaged: the machine never fails, and an image can stand in for the entries before it.
 
+mod jobs;
+
 use std::iter::from_fn;
 
 use consensus::codec::{self, Raw};
@@ -385,19 +387,22 @@ fn long_queues_make_small_images() {
 
 #[test]
 fn version_6_skips_a_change_whose_condition_fails() {
-    use ::streams::declaration::{Declaration, QueueTerms, StreamTerms, Terms};
+    use ::streams::declaration::{Declaration, StreamTerms, Terms};
     use ::streams::log::{Change, Condition, Expected};
 
     let stream = |max_bytes| Terms::Stream(StreamTerms { max_age_secs: 0, max_bytes, refuses: false });
-    let queue =
-        QueueTerms { ack_timeout_secs: 0, max_deliveries: 1, max_jobs: 0, max_bytes: 1 << 20, allows_clean: false };
+    let queue = jobs::terms();
     let declare = |name: &str, filter: &str, terms, changed_at| {
         Change::Declare(Declaration { name: name.into(), filter: filter.into(), terms, created_at: 1, changed_at })
     };
     let request = |change, expects, keeps_data| {
         let mut bytes = Vec::new();
-        Extension::Declared(crate::request::DeclaredRequest::Change(change, Condition { expects, keeps_data }))
-            .encode_into(&mut bytes);
+        Extension::Declared(crate::request::DeclaredRequest::Change(
+            change,
+            Condition { expects, keeps_data },
+            queue.pacing,
+        ))
+        .encode_into(&mut bytes);
         bytes
     };
     let (mut frame, mut publish) = (Vec::new(), Vec::new());

@@ -15,6 +15,7 @@
 //! Version 6, of release 0.7, lets a queue with `auto` make room or give way, and marks the message after a drop (ADR 0167).
 //! It gives the size `auto` a value, and dates a new session by its CONNECT (ADR 0168).
 //! It checks the condition of a change to a stream or a declared queue (ADR 0176).
+//! It keeps a job with its queue until it is settled, gives it to the worker with the fewest, and lets it pause (ADR 0180).
 //! It lets a stream age whose positions a wrong clock has put into the future (ADR 0181).
 //! Release 0.6 must be able to read its checkpoints, and replays its entries as version 5. So a rule of version 6 sets
 //! `work.needs_new_version` when it changes the outcome.
@@ -39,6 +40,7 @@ impl Sessions {
     pub(super) fn change_machine_version(&mut self, version: u8) {
         self.counters.machine_version = version;
         self.renew_marks();
+        self.end_all_pauses();
         while let Some(&(.., slot)) = self.silent.first().filter(|_| !self.has_version_4()) {
             self.begin_expiry(slot);
         }
@@ -107,6 +109,7 @@ impl Sessions {
             Extension::Expire(slot)
                 if self.table.pages.get(slot).is_some() && !self.declared.by_slot.contains_key(&slot) =>
             {
+                self.expire_held_jobs(slot);
                 self.report_expired(slot);
                 self.remove_expired(&QueueOwner::Session(slot), unix);
             }

@@ -45,8 +45,12 @@ impl Replica {
     pub fn read_queue(&self, range: &QueueRange, now: Now) -> Option<Step> {
         let queue = self.viewed_queue(&range.queue, now)?;
         if matches!(range.queue, QueueName::Shared(_)) {
-            let block = |n| queue.backlog.block_items(n).map(|item| (item_id(&item, &range.queue), item));
-            let rest = resume(queue.backlog.block_count(), block, range.after, range.search_below);
+            // The jobs that pause are one more block.
+            let count = queue.backlog.block_count();
+            let paused = |n| queue.window.iter().copied().take_while(move |_| n == count);
+            let items = |n| (n < count).then(|| queue.backlog.block_items(n)).into_iter().flatten().chain(paused(n));
+            let block = |n| items(n).map(|item| (item_id(&item, &range.queue), item));
+            let rest = resume(count + 1, block, range.after, range.search_below);
             return Some(rest.map_or_else(Step::Searching, |rest| range.take(rest.filter_map(entry))));
         }
         // A position beyond the end is of an earlier session with the same client id.

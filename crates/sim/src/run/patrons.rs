@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker::streams::declaration::{Declaration, QueueTerms, Record, StreamTerms, Terms};
+use broker::streams::declaration::{Declaration, Pacing, QueueTerms, Record, StreamTerms, Terms};
 use broker::streams::keeper::Records;
 use broker::streams::page::{GAP_PROPERTY, POSITION_PROPERTY};
 use mqtt::QoS;
@@ -85,7 +85,8 @@ pub(super) struct Patrons {
 pub(super) fn declarations() -> Records {
     let stream = |max_age_secs| Terms::Stream(StreamTerms { max_age_secs, max_bytes: 1 << 30, refuses: false });
     let (max_jobs, max_bytes) = (1 << 20, 1 << 30);
-    let queue = QueueTerms { ack_timeout_secs: 2, max_deliveries: 3, max_jobs, max_bytes, allows_clean: false };
+    let pacing = Pacing { prefetch: 8, retry_secs: [1, 0, 0, 0, 0, 0, 0, 0] };
+    let queue = QueueTerms { ack_timeout_secs: 2, max_deliveries: 3, max_jobs, max_bytes, allows_clean: false, pacing };
     let all =
         [("all", "s/#", stream(0)), ("short", "s/0/#", stream(SHORT_AGE_SECS)), ("jobs", "j/#", Terms::Queue(queue))];
     let record = |(name, filter, terms): (&str, &str, Terms)| {

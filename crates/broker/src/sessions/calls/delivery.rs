@@ -111,10 +111,11 @@ impl ShardSessions {
         client: &mut Client,
         queued: &QueuedMessage,
         outcome: DeliveryOutcome,
+        subscriptions: &Subscriptions,
         fx: &mut impl Effects,
     ) {
         if outcome != DeliveryOutcome::Sent {
-            if queued.group != 0 {
+            if queued.group != 0 && subscriptions.streams.catalog.has_queues() {
                 let cause = if outcome == DeliveryOutcome::Expired { Failure::Expired } else { Failure::TooLarge };
                 self.outbox.reject_job(slot, packet_id(queued.publication.0), cause);
             }

@@ -138,7 +138,7 @@ impl RaftOutbox {
         }
     }
 
-    /// Tells the Raft log that a message is a dead letter, if it is the job of a declared queue.
+    /// Tells the Raft log that a message is refused, if it is the job of a declared queue.
     pub(crate) fn reject_job(&mut self, slot: u32, id: u16, cause: Failure) {
         self.push_declared(slot, |own| own.is_member.then_some(DeclaredRequest::Rejected(own.handle, id, cause)));
     }
