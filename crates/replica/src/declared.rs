@@ -6,14 +6,13 @@
 pub(crate) mod queries;
 pub(crate) mod timeouts;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use consensus::codec;
 use model::Options;
-use model::routing::groups::group_tag;
 use serde::{Deserialize, Serialize};
 use streams::declaration::{Declaration, QueueTerms, Terms};
+use streams::jobs::Queues;
 use streams::log::{Extent, Failure, Form, History, ItemId};
 
 use crate::queues::item::QueueItem;
@@ -66,46 +65,23 @@ impl Declared {
 #[derive(Default)]
 pub(crate) struct Declarations {
     pub by_slot: BTreeMap<u32, Declared>,
-    /// The slot of each declared queue, by the key of its shared group.
-    queues: BTreeMap<Arc<str>, (u32, QueueTerms)>,
-    /// Those keys with their tags.
-    tags: BTreeSet<(u32, Arc<str>)>,
+    pub queues: Queues,
 }
 
 impl Declarations {
     pub fn insert(&mut self, slot: u32, facts: &[u8]) {
         let Some(declared) = Declared::decode(facts) else { return };
-        if let Terms::Queue(terms) = declared.declaration.terms {
-            let key: Arc<str> = declared.declaration.subscription().into();
-            self.tags.insert((group_tag(&key), key.clone()));
-            self.queues.insert(key, (slot, terms));
-        }
+        self.queues.insert(slot, &declared.declaration);
         self.by_slot.insert(slot, declared);
     }
 
     pub fn remove(&mut self, slot: u32) {
-        if let Some(declared) = self.by_slot.remove(&slot)
-            && let Some((key, _)) = self.queues.remove_entry(&*declared.declaration.subscription())
-        {
-            self.tags.remove(&(group_tag(&key), key));
-        }
+        self.by_slot.remove(&slot).inspect(|own| self.queues.remove(&own.declaration));
     }
 
     #[inline]
     pub fn queue(&self, key: &str) -> Option<(u32, QueueTerms)> {
-        if self.queues.is_empty() { None } else { self.queues.get(key).copied() }
-    }
-
-    pub fn keys(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.queues.keys()
-    }
-
-    pub fn keys_with_tag(&self, tag: u32) -> impl Iterator<Item = &Arc<str>> + Clone {
-        self.tags.range((tag, Arc::default())..).take_while(move |it| it.0 == tag).map(|(_, key)| key)
-    }
-
-    pub fn has_queues(&self) -> bool {
-        !self.queues.is_empty()
+        self.queues.get(key)
     }
 }
 

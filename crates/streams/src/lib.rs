@@ -6,7 +6,7 @@
 //! | [`declaration`], [`catalog`] | what an operator declares; what a shard knows of that, and the form `$stream/…` |
 //! | [`block`], [`index`] | packed messages; the topics of many blocks |
 //! | [`log`] | the queries to a replica, and the driver that asks them |
-//! | [`roster`] | the workers that have room for a job |
+//! | [`jobs`], [`roster`] | the failures of a job, and its queue; the workers that have room for a job |
 //! | [`keeper`] | makes the Raft log match the declarations, and seals, indexes and trims streams |
 //! | [`page`], [`cursor`], [`readers`] | one read; the position of a subscription; the service that feeds all subscriptions of a node |
 //! | [`clock`], [`resumptions`] | the position of a time; a new START after a resume |
@@ -21,6 +21,7 @@ mod compression;
 pub mod cursor;
 pub mod declaration;
 pub mod index;
+pub mod jobs;
 pub mod keeper;
 pub mod log;
 pub mod page;

@@ -295,6 +295,22 @@ fn the_limit_of_a_worker_and_a_pause_outlast_a_restart() {
 }
 
 #[test]
+fn in_twelve_groups_the_jobs_of_workers_that_leave_reach_the_last_one() {
+    let nodes = quorum_with(1, |node| node.set("mqtt.session_groups", "12"));
+    ctl(&nodes[0], "queues create print jobs/# --prefetch 1").ok();
+    let mut leavers = ["a", "b", "c"].map(|id| worker(&nodes[0], id));
+    let mut employer = nodes[0].client("employer");
+    (1..=30).for_each(|number| employer.publish("jobs/a", &number.to_string(), 0));
+    counts(&nodes[0], "working", 3);
+    for leaver in &mut leavers {
+        leaver.unsubscribe(JOBS);
+        refuses(leaver, 0x80);
+    }
+    let mut last = worker(&nodes[0], "last");
+    assert_eq!((0..30).map(|_| does(&mut last)).sum::<u32>(), (1..=30).sum::<u32>());
+}
+
+#[test]
 fn workers_that_could_lose_jobs_need_the_option() {
     let nodes = with_queue(1, "");
     assert!(nodes[0].client("clean").subscribe_code(JOBS, 1, vec![]) >= 0x80);

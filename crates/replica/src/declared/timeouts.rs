@@ -29,7 +29,7 @@ impl WorkerWatch {
             }
         }
         let is_last_step_of_second = now.at / 1_000 != (now.at + SWEEP_STEP_MS) / 1_000;
-        for key in sessions.declared.keys().take_while(|_| is_last_step_of_second) {
+        for key in sessions.declared.queues.keys().take_while(|_| is_last_step_of_second) {
             let tag = group_tag(key);
             let is_idle = |slot| sessions.table[slot].queue().window.iter().all(|item| item.group != tag);
             if sessions.next_job(key).is_some() && sessions.workers(key, 0).any(|it| is_idle(it.session())) {

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 
 use model::routing::frame::{FrameRecipients, HOPS_MAX};
-use model::routing::groups::{MemberSelector, group_tag, stable_hash};
+use model::routing::groups::{MemberSelector, group_tag};
 use model::{ConnectionEndCause, QueueStepKind};
 use mqtt::tenant;
 use streams::declaration::QueueTerms;
+use streams::jobs::{SUSPECT, WORKERS, affinity_after_failure, failures, worker_hash};
 use streams::log::{Failure, Form, ItemId};
 
 use super::Sessions;
@@ -15,22 +16,8 @@ use crate::queues::item::{ArrivingMessage, QueueItem};
 use crate::queues::queue::packet_id;
 use crate::session::{DetachReason, Session};
 
-/// The `affinity` of a suspect is this value, plus its failures times [`WORKERS`], plus a hash of its last worker. That field stays
-/// with a job in relay queues and imports. The range ends below that of [`model::routing::groups::PassStep`].
-const SUSPECT: u32 = 0xff80_0000;
-pub(super) const WORKERS: u32 = 1 << 15;
-
-pub(super) fn failures(affinity: u32) -> u8 {
-    let count = affinity.saturating_sub(SUSPECT) / WORKERS;
-    if count <= QueueTerms::DELIVERIES_MAX.into() { count as u8 } else { 0 }
-}
-
 fn after_failure(job: QueueItem, worker: u32) -> QueueItem {
-    QueueItem { affinity: SUSPECT + u32::from(failures(job.affinity) + 1) * WORKERS + worker, ..job }
-}
-
-pub(super) fn worker_hash(session: &Session) -> u32 {
-    (stable_hash(session.id.as_bytes()) % u64::from(WORKERS)) as u32
+    QueueItem { affinity: affinity_after_failure(job.affinity, worker), ..job }
 }
 
 /// A number that changes whenever the connection of a session acknowledges a message.
@@ -82,7 +69,7 @@ impl Sessions {
 
     /// The declared queue from which a session has got this item. Two keys may have one tag, so a subscription or the tenant decides.
     pub(super) fn key_of_job(&self, session: &Session, item: &QueueItem) -> Option<&Arc<str>> {
-        let mut keys = item.stored.map(|_| self.declared.keys_with_tag(item.group))?;
+        let mut keys = item.stored.map(|_| self.declared.queues.keys_with_tag(item.group))?;
         let own = keys.clone().find(|key| session.subscriptions.binary_search_by(|it| it.filter.cmp(key)).is_ok());
         let is_within_reach = |key: &str| !tenant::is_reserved(&session.id) || tenant::is_same_owner(&session.id, key);
         own.or_else(|| keys.find(|key| self.has_version_6() && is_within_reach(key)))
@@ -103,7 +90,7 @@ impl Sessions {
         else {
             return;
         };
-        let (count, mut hash) = (failures(job.affinity) + 1, worker_hash(session));
+        let (count, mut hash) = (failures(job.affinity) + 1, worker_hash(&session.id));
         // A crash also loses the last acknowledgements, so a later job may be to blame. The suspect gets a try alone.
         let has_excuse = (has_moved && is_new) || got.any(|(_, it)| it.group == job.group);
         let is_dead = count >= terms.max_deliveries && !(count == 1 && cause == Failure::Disconnected && has_excuse);
@@ -133,7 +120,7 @@ impl Sessions {
             return;
         };
         let (suspect, has_tries) =
-            (after_failure(job, worker_hash(session)), failures(job.affinity) + 1 < terms.max_deliveries);
+            (after_failure(job, worker_hash(&session.id)), failures(job.affinity) + 1 < terms.max_deliveries);
         if !(self.uses_version_6() && cause.may_pass() && has_tries && self.pause_job(letters, terms, suspect)) {
             self.add_dead_letter(letters, job, cause);
         }
@@ -149,7 +136,7 @@ impl Sessions {
 
     /// Release 0.6 loads the jobs that pause as waiting ones, and keeps their positions. So each change of the version clears those.
     pub(super) fn end_all_pauses(&mut self) {
-        for key in Vec::from_iter(self.declared.keys().cloned()) {
+        for key in Vec::from_iter(self.declared.queues.keys().cloned()) {
             let jobs = self.take_work_queue(&key).iter(0).map(|job| QueueItem { position: 0, ..job }).collect();
             self.change_work_queue(&key, |editor| editor.queue.backlog = jobs);
         }
@@ -166,7 +153,7 @@ impl Sessions {
 
     /// The same for the backlog of a session: a relay queue, or an absent worker. The caller removes them.
     pub(super) fn expire_held_jobs(&mut self, slot: u32) {
-        if self.declared.has_queues() && self.holders.contains(&slot) && self.uses_version_6() {
+        if !self.declared.queues.is_empty() && self.holders.contains(&slot) && self.uses_version_6() {
             let (session, queue) = (&self.table[slot], self.table[slot].queue());
             let expired = queue.backlog.iter(0).filter(|it| it.expires_at() <= self.at.unix);
             for (letters, job) in

@@ -3,10 +3,10 @@
 use model::routing::groups::group_tag;
 use model::routing::subscription::Target;
 use streams::declaration::{Kind, QueueTerms};
+use streams::jobs::{WORKERS, failures, worker_hash};
 
 use super::Sessions;
 use super::groups::SERVED_MAX;
-use super::jobs::{WORKERS, failures, worker_hash};
 use crate::queues::backlog::Backlog;
 use crate::queues::item::QueueItem;
 use crate::request::Subscription;
@@ -69,7 +69,7 @@ impl Sessions {
             own if failures(own) == 0 => self.workers(key, own - 1).next().filter(&mut takes),
             // A suspect needs an idle worker, or one of those that are reserved for suspects.
             own if is_ranked => {
-                let is_other = |it: &Target| worker_hash(&self.table[it.session()]) != own % WORKERS;
+                let is_other = |it: &Target| worker_hash(&self.table[it.session()].id) != own % WORKERS;
                 let least_loaded = self.roster.free(queue, first).take(2).filter(is_other);
                 least_loaded.chain(self.other_workers(key, job).take(HELD_MAX + 1)).find(takes)
             }
@@ -89,7 +89,7 @@ impl Sessions {
     /// The workers that a suspect may go to.
     fn other_workers(&self, key: &str, job: &QueueItem) -> impl Iterator<Item = Target> {
         let (hash, turn) = (job.affinity % WORKERS, failures(job.affinity).into());
-        let is_other = move |it: &Target| worker_hash(&self.table[it.session()]) != hash;
+        let is_other = move |it: &Target| worker_hash(&self.table[it.session()].id) != hash;
         let has_others = self.workers(key, 0).any(|it| is_other(&it));
         self.workers(key, turn).filter(move |it| !has_others || is_other(it))
     }
@@ -137,13 +137,13 @@ impl Sessions {
     /// The subscriptions of a session to declared queues.
     pub(super) fn queues_of<'a>(&self, of: &'a Session) -> impl Iterator<Item = (&'a Subscription, (u32, QueueTerms))> {
         let shared = of.subscriptions[of.subscriptions.partition_point(|it| &*it.filter < "$share/")..].iter();
-        let shared = shared.take_while(|it| self.declared.has_queues() && it.filter.starts_with("$share/"));
+        let shared = shared.take_while(|it| !self.declared.queues.is_empty() && it.filter.starts_with("$share/"));
         shared.filter_map(|it| Some((it, self.declared.queue(&it.filter)?)))
     }
 
     /// The sessions that may have jobs, whether or not they are still connected and subscribed.
     pub(crate) fn holders(&self) -> impl Iterator<Item = (u32, &Session)> {
-        let slots = self.holders.iter().take_while(|_| self.declared.has_queues());
+        let slots = self.holders.iter().take_while(|_| !self.declared.queues.is_empty());
         slots.filter_map(|slot| Some((*slot, self.table.pages.get(*slot)?)))
     }
 }
