@@ -7,6 +7,7 @@
 
 pub mod calendar;
 pub mod codec;
+pub mod gap;
 pub mod gateway;
 pub mod message;
 pub mod packet;

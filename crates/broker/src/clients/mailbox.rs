@@ -10,9 +10,8 @@ use std::collections::{BTreeSet, VecDeque};
 use config::{DefaultPriority, Zone};
 use model::Options;
 use model::routing::frame::PublicationId;
-use mqtt::Message;
+use mqtt::{Message, gap};
 use queue::Queue;
-use replica::queues::item::{after_gap, tells_of_gap};
 pub(crate) use wills::ANY_CLIENT;
 use wills::QueuedWills;
 
@@ -238,7 +237,7 @@ impl Mailbox {
     /// Call it for a message that the client will not get. If that told of a gap, the next one does.
     #[cold]
     pub(crate) fn pass_gap_on(&mut self, lost: &Message) {
-        if tells_of_gap(lost) {
+        if gap::is_told_by(lost) {
             self.set_gap(true);
         }
     }
@@ -246,7 +245,8 @@ impl Mailbox {
     /// All messages, for a session that leaves this shard. The first one tells of a gap.
     pub(crate) fn copies(&self) -> impl Iterator<Item = QueuedMessage> {
         let mut has_gap = self.has_gap();
-        let mut copy = move |message| if std::mem::take(&mut has_gap) { after_gap(message) } else { message.clone() };
+        let mut copy =
+            move |message| if std::mem::take(&mut has_gap) { gap::added_to(message) } else { message.clone() };
         self.iter().map(move |queued| QueuedMessage { message: copy(&queued.message), ..*queued })
     }
 

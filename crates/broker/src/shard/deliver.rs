@@ -7,8 +7,7 @@ use model::routing::linked;
 use model::routing::subscription::Target;
 use model::{DropReason, Options, Stats};
 use mqtt::session::{DeliveryOptions, DeliveryOutcome, EncodeCache};
-use mqtt::{MessageRef, QoS};
-use replica::queues::item::after_gap;
+use mqtt::{MessageRef, QoS, gap};
 
 use crate::clients::client::State;
 use crate::clients::mailbox::QueuedMessage;
@@ -303,13 +302,14 @@ impl Shard {
         let delivery = to_delivery_options(options, &ids, queued.group);
         let (epoch, out) = (fx.epoch(), fx.out(*conn));
         // A message for which the property is too much goes without it.
-        let outcome =
-            if client.mailbox.has_gap() && session.offer_queued(&after_gap(&queued.message), &delivery, epoch, out) {
-                client.mailbox.set_gap(false);
-                DeliveryOutcome::Sent
-            } else {
-                session.deliver_queued(&queued.message, &delivery, epoch, out)
-            };
+        let has_told =
+            client.mailbox.has_gap() && session.offer_queued(&gap::added_to(&queued.message), &delivery, epoch, out);
+        let outcome = if has_told {
+            client.mailbox.set_gap(false);
+            DeliveryOutcome::Sent
+        } else {
+            session.deliver_queued(&queued.message, &delivery, epoch, out)
+        };
         debug_assert!(outcome != DeliveryOutcome::WindowFull, "the window has capacity");
         self.sessions.left_mailbox(slot, client, queued, outcome, &self.subscriptions, fx);
         if outcome != DeliveryOutcome::Sent {

@@ -3,7 +3,7 @@
 
 use super::encode_cache::CacheKey;
 use super::{Burst, DeliveryOptions, DeliveryOutcome, EncodeCache, LARGE_PAYLOAD_BYTES, OutputBuffer, Session};
-use crate::{Epoch, Message, MessageRef, QoS};
+use crate::{Epoch, Message, MessageRef, QoS, gap};
 
 impl Session {
     /// Sends a message to the client if possible. Encodings that other clients can use are kept in `cache`.
@@ -29,6 +29,11 @@ impl Session {
         out: &mut OutputBuffer,
     ) -> DeliveryOutcome {
         let outcome = self.outgoing.deliver(self.capabilities(), &message.view(), &mut message, options, epoch, out);
+        if outcome == DeliveryOutcome::TooLarge
+            && let Some(plain) = gap::removed_from(message)
+        {
+            return self.deliver_queued(&plain, options, epoch, out);
+        }
         self.skip_id_if_dropped(options.qos, outcome)
     }
 

@@ -256,8 +256,11 @@ impl OutgoingState {
             // Expired messages are sent too, because their delivery has already started.
             let packet = retransmission_packet(entry, &view, epoch);
             if packet.encoded_len(client.version) > client.packet_bytes_max as usize {
-                // Drop the message: the client's Maximum Packet Size is smaller than on the earlier connection.
-                window.entries.remove(position);
+                // The client's Maximum Packet Size is smaller than on the earlier connection.
+                match crate::gap::removed_from(message) {
+                    Some(plain) => (window.entries[position].message, window.unsent) = (Some(plain), window.unsent + 1),
+                    None => drop(window.entries.remove(position)),
+                }
                 continue;
             }
             send_publish(&packet, client.version, Some(message), out);
@@ -413,7 +416,8 @@ impl super::Session {
                 let view = topic_rewrite.as_ref().map_or(message.view(), |rewrite| rewrite.apply(&message.view()));
                 let packet = retransmission_packet(&entry, &view, epoch);
                 if packet.encoded_len(client.version) > client.packet_bytes_max as usize {
-                    return false;
+                    let message = crate::gap::removed_from(message);
+                    return message.is_some() && self.retransmit(InflightEntry { message, ..entry }, epoch, out);
                 }
                 send_publish(&packet, client.version, Some(message), out);
             }

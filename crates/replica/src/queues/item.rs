@@ -6,7 +6,7 @@ use std::num::NonZeroU64;
 use consensus::Blob;
 use model::Options;
 use mqtt::message::EncodedMessage;
-use mqtt::{Message, MessageRef, Properties, Property};
+use mqtt::{Message, MessageRef, gap};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,8 +27,6 @@ pub(crate) const PRESUMED_WILL: u32 = 1;
 pub const WILL: u32 = 2;
 /// The `affinity` of the first message after dropped ones. It lies below those of suspect jobs and of passed messages.
 pub(crate) const AFTER_GAP: u32 = 0xff7f_ffff;
-/// The user property with which a consumer gets that message.
-const GAP_PROPERTY: &str = "queue-gap";
 
 /// Identifies a record of a sink buffer by position and checksum. The position alone is not enough, because a merge of Raft
 /// histories may give it to another record.
@@ -138,24 +136,12 @@ impl Delivery {
     /// Adds the user property that tells the consumer of a drop, if this is the message after it.
     #[inline]
     pub fn with_gap_told(self) -> Delivery {
-        if self.item.is_after_gap() { Delivery { message: self.message.as_ref().map(after_gap), ..self } } else { self }
+        if self.item.is_after_gap() {
+            Delivery { message: self.message.as_ref().map(gap::added_to), ..self }
+        } else {
+            self
+        }
     }
-}
-
-/// True if a message has the user property that tells of a drop.
-pub fn tells_of_gap(message: &Message) -> bool {
-    message.view().properties.iter().any(|it| matches!(it, Property::User((GAP_PROPERTY, _))))
-}
-
-/// The message with that property.
-#[cold]
-pub fn after_gap(message: &Message) -> Message {
-    let view = message.view();
-    let mut list = view.properties.raw().to_vec();
-    if !tells_of_gap(message) {
-        Property::User((GAP_PROPERTY, "true")).write(&mut list);
-    }
-    MessageRef { properties: Properties::from_trusted_bytes(&list), ..view }.to_message()
 }
 
 impl From<QueueItem> for Delivery {

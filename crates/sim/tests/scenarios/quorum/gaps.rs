@@ -92,6 +92,23 @@ fn the_message_after_a_denied_or_too_large_one_tells_of_the_gap() {
 }
 
 #[test]
+fn the_property_makes_no_message_too_large_also_when_it_is_repeated() {
+    for (set, is_repeated) in KINDS.into_iter().flat_map(|set| [(set, true), (set, false)]) {
+        let nodes = short(1, set);
+        absent(&nodes[0], "device", "t", 1);
+        let mut publisher = nodes[0].client("sensor");
+        (1..=4).for_each(|number| publisher.publish("t", &format!("{number:90}"), 1));
+        if is_repeated {
+            let mut first = resumed(&nodes[0], "device");
+            first.acknowledge_by_hand();
+            assert!(first.message().is_after_gap);
+        }
+        let mut device = nodes[0].connect("device").expiry(600).property(Property::MaxPacketSize(100)).open();
+        assert_eq!(device.texts(3), [2, 3, 4].map(|number| format!("{number:90}")));
+    }
+}
+
+#[test]
 fn a_member_with_a_clean_session_learns_of_the_gap_of_its_group() {
     let nodes = short(1, |_| {});
     absent(&nodes[0], "worker", "$share/g/t", 1);
