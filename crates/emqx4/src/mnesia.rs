@@ -115,15 +115,45 @@ impl Database {
     /// Reads a table. `read` converts a record. The result is in the order of the keys.
     pub fn read<T: PartialEq>(&mut self, table: &str, keys: TableKind, read: impl Fn(&Term) -> T) -> Vec<T> {
         let mut rows = Rows { keys, read, rows: BTreeMap::new() };
-        self.read_log_file(&format!("{table}.DCD"), |term| rows.write(&term));
-        self.read_log_file(&format!("{table}.DCL"), |term| rows.apply_change(table, &term));
+        self.replay(table, |entry| rows.apply(table, entry));
+        rows.rows.into_values().flatten().collect()
+    }
+
+    /// Gives `take` the converted records of a table with unique keys. Only those that a log changes are held in memory.
+    pub fn visit<T: PartialEq>(&mut self, table: &str, read: impl Fn(&Term) -> T, mut take: impl FnMut(T)) {
+        let (mut changed, mut is_cleared) = (BTreeSet::new(), false);
+        let mut note = |change: &Term| {
+            if let Some((key, _, operation)) = parse_change(table, change) {
+                is_cleared |= operation == "clear_table";
+                changed.insert(key.to_string());
+            }
+        };
+        self.read_log_file(&format!("{table}.DCL"), |term| note(&term));
+        self.read_transactions(note);
+        let is_unchanged = |record: &Term| !is_cleared && key_of(record).is_some_and(|key| !changed.contains(&key));
+        let mut rows = Rows { keys: TableKind::Unique, read: &read, rows: BTreeMap::new() };
+        self.replay(table, |entry| match entry {
+            Entry::Record(record) if is_unchanged(record) => take(read(record)),
+            other => rows.apply(table, other),
+        });
+        rows.rows.into_values().flatten().for_each(take);
+    }
+
+    fn replay(&mut self, table: &str, mut visit: impl FnMut(Entry<'_>)) {
+        self.read_log_file(&format!("{table}.DCD"), |term| visit(Entry::Record(&term)));
+        self.read_log_file(&format!("{table}.DCL"), |term| visit(Entry::Change(&term)));
         let dets = self.dir.join(format!("{table}.DAT"));
-        let was_closed = dets::read(&dets, |term| rows.write(&term));
+        let was_closed = dets::read(&dets, |term| visit(Entry::Record(&term)));
         self.record_file_problem(
             &dets,
             was_closed
                 .map(|closed| if closed { "" } else { "was not closed; its last changes may be missing" }.to_owned()),
         );
+        self.read_transactions(|change| visit(Entry::Change(change)));
+    }
+
+    /// Calls `visit` with the changes of all tables that are only in the logs of transactions.
+    fn read_transactions(&mut self, mut visit: impl FnMut(&Term)) {
         for log in ["PREVIOUS.LOG", "LATEST.LOG"] {
             self.read_log_file(log, |term| {
                 // {commit, Node, Decision, RamCopies, DiscCopies, DiscOnlyCopies, …}
@@ -131,11 +161,10 @@ impl Database {
                     && let [Term::Atom(commit), _, _, _, Term::List(disc), Term::List(disc_only), ..] = parts.as_slice()
                     && commit == "commit"
                 {
-                    disc.iter().chain(disc_only).for_each(|change| rows.apply_change(table, change));
+                    disc.iter().chain(disc_only).for_each(&mut visit);
                 }
             });
         }
-        rows.rows.into_values().flatten().collect()
     }
 
     fn read_log_file(&mut self, name: &str, visit: impl FnMut(Term)) {
@@ -162,6 +191,12 @@ impl Database {
     }
 }
 
+/// A term in the files of a table.
+enum Entry<'a> {
+    Record(&'a Term),
+    Change(&'a Term),
+}
+
 /// The rows of a table by the text of their key.
 struct Rows<T, F> {
     keys: TableKind,
@@ -170,15 +205,16 @@ struct Rows<T, F> {
 }
 
 impl<T: PartialEq, F: Fn(&Term) -> T> Rows<T, F> {
-    /// Applies a change `{{Table, Key}, Record, Operation}` if it is about this table.
-    fn apply_change(&mut self, table: &str, change: &Term) {
-        let Term::Tuple(change) = change else { return };
-        let [Term::Tuple(id), record, Term::Atom(operation)] = change.as_slice() else { return };
-        let [Term::Atom(of), key] = id.as_slice() else { return };
-        if of != table {
-            return;
+    fn apply(&mut self, table: &str, entry: Entry<'_>) {
+        match entry {
+            Entry::Record(record) => self.write(record),
+            Entry::Change(change) => self.apply_change(table, change),
         }
-        match operation.as_str() {
+    }
+
+    fn apply_change(&mut self, table: &str, change: &Term) {
+        let Some((key, record, operation)) = parse_change(table, change) else { return };
+        match operation {
             "write" => self.write(record),
             "delete" => drop(self.rows.remove(&key.to_string())),
             "delete_object" => {
@@ -192,16 +228,10 @@ impl<T: PartialEq, F: Fn(&Term) -> T> Rows<T, F> {
         }
     }
 
-    /// Writes a record, whose second element is the key.
     fn write(&mut self, record: &Term) {
-        let Term::Tuple(parts) = record else { return };
-        // Skip entries that are not table records, such as the header entry at the start of each file.
-        let [Term::Atom(name), key, ..] = parts.as_slice() else { return };
-        if name == "log_header" {
-            return;
-        }
+        let Some(key) = key_of(record) else { return };
         let row = (self.read)(record);
-        let rows = self.rows.entry(key.to_string()).or_default();
+        let rows = self.rows.entry(key).or_default();
         if self.keys == TableKind::Unique {
             rows.clear();
         }
@@ -209,6 +239,21 @@ impl<T: PartialEq, F: Fn(&Term) -> T> Rows<T, F> {
             rows.push(row);
         }
     }
+}
+
+/// Returns the parts of a change `{{Table, Key}, Record, Operation}`, if it is about this table.
+fn parse_change<'a>(table: &str, change: &'a Term) -> Option<(&'a Term, &'a Term, &'a str)> {
+    let Term::Tuple(change) = change else { return None };
+    let [Term::Tuple(id), record, Term::Atom(operation)] = change.as_slice() else { return None };
+    let [Term::Atom(of), key] = id.as_slice() else { return None };
+    (of == table).then_some((key, record, operation.as_str()))
+}
+
+/// The text of a record's second element. `None` for other entries, such as the header at the start of each file.
+fn key_of(record: &Term) -> Option<String> {
+    let Term::Tuple(parts) = record else { return None };
+    let [Term::Atom(name), key, ..] = parts.as_slice() else { return None };
+    (name != "log_header").then(|| key.to_string())
 }
 
 fn file_name(path: &Path) -> String {

@@ -1,7 +1,8 @@
 //! The files in which a node keeps its records and retained messages when it changes its cluster (ADR 0147). Each is a series of
 //! parts, which begin with their length in four bytes.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 use mqtt::Message;
@@ -17,26 +18,38 @@ pub(crate) fn put_part(out: &mut Vec<u8>, part: &[u8]) {
     out.extend_from_slice(part);
 }
 
-fn parts(mut bytes: &[u8]) -> io::Result<Vec<&[u8]>> {
-    let mut all = Vec::new();
-    while !bytes.is_empty() {
-        let next = bytes
-            .split_first_chunk()
-            .and_then(|(length, rest)| rest.split_at_checked(u32::from_be_bytes(*length) as usize));
-        let part;
-        (part, bytes) = next.ok_or(io::ErrorKind::UnexpectedEof)?;
-        all.push(part);
-    }
-    Ok(all)
+fn parts(path: &Path) -> io::Result<impl Iterator<Item = io::Result<Vec<u8>>> + use<>> {
+    let mut file = BufReader::new(File::open(path)?);
+    let next = |file: &mut BufReader<File>| {
+        let (mut length, mut part) = ([0; 4], Vec::new());
+        file.read_exact(&mut length)?;
+        let length = u64::from(u32::from_be_bytes(length));
+        let is_whole = file.take(length).read_to_end(&mut part)? as u64 == length;
+        if is_whole { Ok(part) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+    };
+    Ok(std::iter::from_fn(move || (!file.fill_buf().is_ok_and(<[u8]>::is_empty)).then(|| next(&mut file))))
 }
 
-/// Reads a directory in `data/backup`. This blocks.
+/// Reads the records of a directory in `data/backup`. One that `present` has too is shared with it, and has its value. This blocks.
 ///
 /// # Errors
-/// A file is missing or damaged.
-pub fn read(dir: &Path) -> io::Result<(RecordSnapshot, Vec<Message>)> {
-    let [records, retained] = [SET_ASIDE_RECORDS, SET_ASIDE_RETAINED].map(|name| std::fs::read(dir.join(name)));
-    let records = parts(&records?)?.as_chunks().0.iter().map(|[key, value]| ((*key).into(), (*value).into())).collect();
-    let message = |bytes| Message::from_bytes(bytes).map_err(|_| io::ErrorKind::InvalidData.into());
-    Ok((RecordSnapshot(records), parts(&retained?)?.into_iter().map(message).collect::<io::Result<_>>()?))
+/// The file is missing or damaged.
+pub fn read_records(dir: &Path, present: &RecordSnapshot) -> io::Result<RecordSnapshot> {
+    let (mut parts, mut records) = (parts(&dir.join(SET_ASIDE_RECORDS))?, Vec::new());
+    while let Some(key) = parts.next().transpose()? {
+        let value = parts.next().ok_or(io::ErrorKind::UnexpectedEof)??;
+        let found = present.0.binary_search_by_key(&&*key, |(key, _)| key);
+        records.push(found.map_or_else(|_| (key.into(), value.into()), |at| present.0[at].clone()));
+    }
+    Ok(RecordSnapshot(records))
+}
+
+/// Reads its retained messages one by one.
+///
+/// # Errors
+/// The file is missing.
+pub fn read_retained(dir: &Path) -> io::Result<impl Iterator<Item = io::Result<Message>> + use<>> {
+    let message =
+        |part: io::Result<Vec<u8>>| Message::from_bytes(&part?).map_err(|_| io::ErrorKind::InvalidData.into());
+    Ok(parts(&dir.join(SET_ASIDE_RETAINED))?.map(message))
 }

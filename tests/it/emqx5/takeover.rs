@@ -388,3 +388,33 @@ fn a_new_node_that_cannot_use_the_configuration_of_the_cluster_does_not_start() 
     migrated.start();
     new.emqx(&["foreground"]).has("The configuration of the cluster cannot be used").has("only-here.conf").fails();
 }
+
+const SHA256_OF_SECRET: &str = "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b";
+
+/// Appends the users `u0`, `u1` and so on to the file of their table. Each has the password `secret`.
+pub fn append_users(file: &Path, count: usize) {
+    let binary = |bytes: &[u8]| [&[109][..], &(bytes.len() as u32).to_be_bytes(), bytes].concat();
+    let (mut log, hash) = (fs::read(file).unwrap(), SHA256_OF_SECRET);
+    for name in (0..count).map(|number| format!("u{number}")) {
+        let head = b"\x83h\x05w\x09user_infoh\x02w\x0bmqtt:global".to_vec();
+        let row =
+            [head, binary(name.as_bytes()), binary(hash.as_bytes()), binary(b""), b"w\x05false".to_vec()].concat();
+        log.extend([&(row.len() as u32).to_be_bytes()[..], b"bWLA", &row].concat());
+    }
+    fs::write(file, log).unwrap();
+}
+
+#[test]
+fn a_database_and_a_backup_of_many_parts_are_taken_whole() {
+    const USERS_ADDED: usize = 20_000;
+    let (mut taking, mut importing) = (with_volume(), node_at_recording());
+    append_users(&taking.root.join(DATABASE).join("emqx_authn_mnesia.DCD"), USERS_ADDED);
+    super::backups::backup(&importing, |folder| append_users(&folder.join("mnesia/emqx_authn_mnesia"), USERS_ADDED));
+    importing.start().ctl(&["data", "import", "backup.tar.gz"]).ok();
+    taking.start();
+    for node in [&taking, &importing] {
+        let listed = Api::key(node, "tool:tool-secret").get(USERS).expect(200);
+        assert_eq!(listed["meta"]["count"], USERS_ADDED + 3);
+        assert!(admits(node, "u0", "secret") && admits(node, "u19999", "secret") && !admits(node, "u7", "wrong"));
+    }
+}

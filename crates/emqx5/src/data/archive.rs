@@ -1,10 +1,11 @@
 //! The backup archives, `NAME.tar.gz`: those of EMQX 5, and our own, which have an export in place of its tables.
 //!
-//! An archive comes from outside. A backup of EMQX 5 is read in memory and within limits, and none of its names becomes a path.
+//! An archive comes from outside. A backup of EMQX 5 is read within limits, and none of its names becomes a path.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
 use std::path::{Component, Path};
 
 use config::Settings;
@@ -17,7 +18,7 @@ use flate2::write::GzEncoder;
 use mqtt::Epoch;
 
 use super::files::PEM_START;
-use super::rows::{Conversion, TABLES, Table};
+use super::rows::{Conversion, Parts, TABLES, Table};
 use crate::hocon;
 use crate::tree::{Tree, Value};
 
@@ -28,7 +29,7 @@ const UNPACKED_BYTES_MAX: u64 = 512 << 20;
 const MEMBERS_MAX: usize = 1_000;
 /// Maximum size of a member in HOCON. Its tree takes many times as much memory.
 const HOCON_BYTES_MAX: usize = 16 << 20;
-/// Maximum memory of the converted rows, in bytes.
+/// Maximum size of the converted rows, in bytes.
 const ROWS_BYTES_MAX: usize = 1 << 30;
 
 const META: &str = "META.hocon";
@@ -47,8 +48,8 @@ pub enum Archive {
 pub struct Backup {
     /// Its `cluster.hocon`, with the texts of files in place of their paths.
     configuration: Option<Tree>,
-    /// The files of the tables, by their names.
-    tables: BTreeMap<String, Vec<u8>>,
+    /// The position of each table's file in the output of [`Archive::read`], by its name.
+    tables: BTreeMap<String, Range<u64>>,
 }
 
 /// True if the bytes begin like an archive.
@@ -57,12 +58,12 @@ pub fn is_archive(bytes: &[u8]) -> bool {
 }
 
 impl Archive {
-    /// Reads an archive. An export in our own form may have any size, and is copied to `export`.
+    /// Reads an archive. The tables of a backup are copied to `export`, and so is an export in our own form, of any size.
     ///
     /// # Errors
     /// The member and the cause.
     pub fn read(packed: &mut dyn Read, export: &mut dyn Write) -> Result<Archive, String> {
-        let mut members = unpack(packed, UNPACKED_BYTES_MAX, export)
+        let Members { files: mut members, tables } = unpack(packed, UNPACKED_BYTES_MAX, export)
             .map_err(|error| format!("the archive cannot be read: {error}"))?;
         let mut parse = |name: &str| match members.remove(name) {
             Some(text) if text.len() > HOCON_BYTES_MAX => {
@@ -79,6 +80,7 @@ impl Archive {
         if meta["edition"] == OWN_EDITION {
             return members
                 .get(OWN_EXPORT)
+                .filter(|_| tables.is_empty())
                 .map(|_| Archive::Own)
                 .ok_or_else(|| format!("the archive has no readable {OWN_EXPORT}"));
         }
@@ -87,9 +89,7 @@ impl Archive {
         if minor.is_none_or(|minor| minor > 8) {
             return Err(format!("{META}: the backup is of version {version:.20}, not of 5.0 to 5.8"));
         }
-        let tables =
-            members.into_iter().filter_map(|(name, bytes)| Some((name.strip_prefix("mnesia/")?.to_owned(), bytes)));
-        Ok(Archive::Backup(Backup { configuration, tables: tables.collect() }))
+        Ok(Archive::Backup(Backup { configuration, tables }))
     }
 
     /// Writes an export of `size` bytes as an archive. `name` is that of its file, and `at` its time in seconds since 1970.
@@ -128,38 +128,50 @@ impl Backup {
         Some((tree, texts))
     }
 
-    /// Converts the tables. `settings` has the chains of the users.
+    /// Converts the tables, and gives `take` their rows in parts. `copy` has the output of [`Archive::read`], and `settings` the
+    /// chains of the users.
     ///
     /// # Errors
     /// The member and the cause.
-    pub fn read_tables(&self, settings: &Settings, now: Epoch) -> Result<ImportedData, String> {
-        let (mut data, mut bytes_left) = (ImportedData::default(), ROWS_BYTES_MAX);
+    pub fn read_tables(
+        &self,
+        copy: &mut (impl Read + Seek),
+        settings: &Settings,
+        now: Epoch,
+        take: &mut dyn FnMut(ImportedData),
+    ) -> Result<(), String> {
+        let mut unknown = ImportedData::default();
+        for name in self.tables.keys().filter(|name| TABLES.iter().all(|table| table.name != *name)) {
+            unknown.others.entry("tables".to_owned()).or_default().insert(format!("{name:.100}"));
+        }
+        take(unknown);
+        let (mut parts, mut bytes_left) = (Parts::new(take), ROWS_BYTES_MAX);
         for table in &TABLES {
-            let Some(file) = self.tables.get(table.name) else { continue };
-            read_table(table, file, &Conversion { settings, now }, &mut data, &mut bytes_left)
+            let Some(Range { start, end }) = self.tables.get(table.name) else { continue };
+            copy.seek(SeekFrom::Start(*start)).map_err(|error| error.to_string())?;
+            let file = (BufReader::new(&mut *copy), end - start);
+            read_table(table, file, &Conversion { settings, now }, &mut parts, &mut bytes_left)
                 .map_err(|why| format!("mnesia/{}: {why}", table.name))?;
         }
-        for name in self.tables.keys().filter(|name| TABLES.iter().all(|table| table.name != *name)) {
-            data.others.entry("tables".to_owned()).or_default().insert(format!("{name:.100}"));
-        }
-        Ok(data)
+        parts.flush();
+        Ok(())
     }
 }
 
 fn read_table(
     table: &Table,
-    file: &[u8],
+    (file, length): (impl Read, u64),
     conversion: &Conversion<'_>,
-    data: &mut ImportedData,
+    parts: &mut Parts<'_>,
     bytes_left: &mut usize,
 ) -> Result<(), String> {
     let mut outcome: Result<(), String> = Ok(());
-    let damaged = disk_log::read_from(file, file.len() as u64, |row| {
+    let damaged = disk_log::read_from(file, length, |row| {
         // The file begins with a header and the definition of the table.
         let is_row =
             matches!(tuple_elements(&row), Some([Term::Atom(name), ..]) if name != "log_header" && name != "schema");
         if is_row && outcome.is_ok() {
-            outcome = table.add(table.convert(&row, conversion), data).and_then(|bytes| {
+            outcome = parts.add(table, table.convert(&row, conversion)).and_then(|bytes| {
                 *bytes_left = bytes_left.checked_sub(bytes).ok_or("the backup has too many rows")?;
                 Ok(())
             });
@@ -182,9 +194,14 @@ impl<R: Read> Read for Limited<'_, R> {
     }
 }
 
-type Members = BTreeMap<String, Vec<u8>>;
+#[derive(Debug, Default)]
+pub(super) struct Members {
+    /// The files but the tables, by their paths below the one folder of the archive.
+    pub files: BTreeMap<String, Vec<u8>>,
+    pub tables: BTreeMap<String, Range<u64>>,
+}
 
-/// Returns the files of an archive, by their paths below its one folder. The content of [`OWN_EXPORT`] goes to `export`.
+/// Returns the members of an archive. The content of the tables and of [`OWN_EXPORT`] goes to `export`.
 pub(super) fn unpack(packed: &mut dyn Read, bytes_max: u64, export: &mut dyn Write) -> io::Result<Members> {
     let bytes_left = Cell::new(bytes_max);
     let mut archive = tar::Archive::new(Limited(GzDecoder::new(packed), &bytes_left));
@@ -202,7 +219,7 @@ fn read_members(
     bytes_left: &Cell<u64>,
     export: &mut dyn Write,
 ) -> io::Result<Members> {
-    let (mut members, mut folder) = (BTreeMap::new(), None);
+    let (mut members, mut folder, mut exported) = (Members::default(), None, 0);
     for (number, entry) in archive.entries()?.enumerate() {
         let mut entry = entry?;
         let path = String::from_utf8_lossy(&entry.path_bytes()).chars().take(300).collect::<String>();
@@ -227,17 +244,21 @@ fn read_members(
             return refused("is outside the one folder of a backup");
         }
         let (name, mut content) = (parts[1..].join("/"), Vec::new());
-        let size = entry.size();
-        let copied = if name == OWN_EXPORT {
+        let (size, table, start) = (entry.size(), name.strip_prefix("mnesia/").map(str::to_owned), exported);
+        if name == OWN_EXPORT {
             bytes_left.set(bytes_left.get().saturating_add(size));
-            io::copy(&mut entry, export)?
-        } else {
-            io::copy(&mut entry, &mut content)?
-        };
+        }
+        let is_exported = name == OWN_EXPORT || table.is_some();
+        let copied = if is_exported { io::copy(&mut entry, export)? } else { io::copy(&mut entry, &mut content)? };
         if copied != size {
             return refused("is cut off");
         }
-        if members.insert(name, content).is_some() {
+        exported += if is_exported { size } else { 0 };
+        let is_repeated = match table {
+            Some(table) => members.tables.insert(table, start..exported).is_some(),
+            None => members.files.insert(name, content).is_some(),
+        };
+        if is_repeated {
             return refused("is there twice");
         }
     }

@@ -11,7 +11,7 @@ use emqx4::{Database, ImportedData, TableKind, dets, disk_log};
 use mqtt::Epoch;
 
 use super::files::digest;
-use super::rows::{Conversion, TABLES};
+use super::rows::{Conversion, Parts, TABLES};
 
 /// Every node of version 5 has these tables, and no node of 4.x has one.
 const FILES_OF_5: [&str; 2] = ["emqx_authn_mnesia.DCD", "emqx_admin.DCD"];
@@ -27,9 +27,9 @@ pub struct OldDatabase {
     pub others: Vec<PathBuf>,
 }
 
+/// The facts of a database beside its rows.
 #[derive(Debug)]
 pub struct DatabaseContent {
-    pub data: ImportedData,
     /// The identity of the old cluster, which is the same on all its members.
     pub installation: String,
     /// The other members of the old cluster.
@@ -75,15 +75,21 @@ impl OldDatabase {
         self.dir.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// Reads all tables. `settings` has the chains of the users.
+    /// Reads all tables, and gives `take` their rows in parts. `settings` has the chains of the users.
     ///
     /// # Errors
     /// The file or row and the cause, if a user, an ACL rule, a ban or an account could be lost.
-    pub fn read(&self, settings: &Settings, now: Epoch) -> Result<DatabaseContent, String> {
-        let (mut data, mut warnings, conversion) = (ImportedData::default(), Vec::new(), Conversion { settings, now });
+    pub fn read(
+        &self,
+        settings: &Settings,
+        now: Epoch,
+        take: &mut dyn FnMut(ImportedData),
+    ) -> Result<DatabaseContent, String> {
+        let (mut parts, mut warnings, conversion) = (Parts::new(take), Vec::new(), Conversion { settings, now });
         for table in &TABLES {
-            let mut files = self.files();
-            let rows = files.read(table.name, TableKind::Unique, |row| table.convert(row, &conversion));
+            let (mut files, mut fault) = (self.files(), None);
+            let add = |row| fault = fault.take().or_else(|| parts.add(table, row).err());
+            files.visit(table.name, |row| table.convert(row, &conversion), add);
             // A node that was killed leaves half an entry in the logs to which it appends. Its tables are written whole.
             let mut lost =
                 files.unreadable.iter().chain(files.damaged.iter().filter(|text| text.contains(".DCD has ")));
@@ -91,12 +97,11 @@ impl OldDatabase {
                 return Err(cause.replace(", which were skipped", ""));
             }
             warnings.extend(files.unreadable.into_iter().chain(files.damaged));
-            for row in rows {
-                table
-                    .add(row, &mut data)
-                    .map_err(|why| format!("{}, table {}: {why}", self.dir.display(), table.name))?;
+            if let Some(why) = fault {
+                return Err(format!("{}, table {}: {why}", self.dir.display(), table.name));
             }
         }
+        parts.flush();
         let schema = self.schema().inspect_err(|why| warnings.push(why.clone())).unwrap_or_default();
         let option = |name: &str| {
             schema.iter().find_map(|option| match tuple_elements(option)? {
@@ -110,7 +115,7 @@ impl OldDatabase {
         let members = members.iter().filter_map(term_as_text).filter(|name| *name != self.node()).collect();
         warnings.sort();
         warnings.dedup();
-        Ok(DatabaseContent { data, installation, members, written_at: self.written_at().min(now.0), warnings })
+        Ok(DatabaseContent { installation, members, written_at: self.written_at().min(now.0), warnings })
     }
 
     fn files(&self) -> Database {

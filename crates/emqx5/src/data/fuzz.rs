@@ -11,8 +11,8 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use harness::fuzz;
 
-use super::archive::{Archive, unpack};
-use super::tests::{BACKUP, NOW, pack, read_archive, settings};
+use super::archive::unpack;
+use super::tests::{BACKUP, NOW, pack, read_backup, settings};
 
 /// The tags of terms, and bytes with a meaning in paths and HOCON.
 const SPECIAL: &[u8] = b"\0\x01\x02abhijklmntw\x83\xff./{}\"";
@@ -21,8 +21,11 @@ const SPECIAL: &[u8] = b"\0\x01\x02abhijklmntw\x83\xff./{}\"";
 #[test]
 fn backups() {
     let root = tempfile::tempdir().unwrap();
-    let (settings, members) =
-        (settings(root.path()), Vec::from_iter(unpack(&mut &*BACKUP, u64::MAX, &mut Vec::new()).unwrap()));
+    let (settings, mut copy) = (settings(root.path()), Vec::new());
+    let unpacked = unpack(&mut &*BACKUP, u64::MAX, &mut copy).unwrap();
+    let tables = unpacked.tables.iter();
+    let tables = tables.map(|(name, at)| (format!("mnesia/{name}"), copy[at.start as usize..at.end as usize].to_vec()));
+    let members = Vec::from_iter(unpacked.files.into_iter().chain(tables));
     let mut plain = Vec::new();
     GzDecoder::new(BACKUP).read_to_end(&mut plain).unwrap();
     fuzz("backups", 1_000, |random| {
@@ -38,8 +41,6 @@ fn backups() {
                 packed.finish().unwrap()
             }
         };
-        if let Ok(Archive::Backup(backup)) = read_archive(&archive) {
-            let _ = (backup.read_tables(&settings, NOW), backup.with_certificate_paths(&|_| String::new()));
-        }
+        let _ = read_backup(&archive, &settings, NOW);
     });
 }

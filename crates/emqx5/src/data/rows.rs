@@ -84,7 +84,7 @@ impl Table {
     ///
     /// # Errors
     /// The key of the row and the cause.
-    pub fn add(&self, Converted(row, key): Converted, data: &mut ImportedData) -> Result<usize, String> {
+    fn add(&self, Converted(row, key): Converted, data: &mut ImportedData) -> Result<usize, String> {
         let bytes = match &row {
             Ok(Row::Record(record)) => 100 + record.key.len() + record.value.len(),
             Ok(Row::Retained(message) | Row::Delayed(DelayedMessage { message, .. })) => 100 + message.as_bytes().len(),
@@ -107,6 +107,36 @@ impl Table {
             Err(why) => data.invalid.push(format!("{} {key} ({why})", self.name)),
         }
         Ok(bytes)
+    }
+}
+
+/// Collects rows into parts of a limited size, so that no table is in memory as a whole.
+pub(super) struct Parts<'a> {
+    data: ImportedData,
+    bytes: usize,
+    take: &'a mut dyn FnMut(ImportedData),
+}
+
+impl<'a> Parts<'a> {
+    const BYTES_MAX: usize = 1 << 20;
+
+    pub fn new(take: &'a mut dyn FnMut(ImportedData)) -> Parts<'a> {
+        Parts { data: ImportedData::default(), bytes: 0, take }
+    }
+
+    /// See [`Table::add`].
+    pub fn add(&mut self, table: &Table, row: Converted) -> Result<usize, String> {
+        let bytes = table.add(row, &mut self.data)?;
+        self.bytes += bytes;
+        if self.bytes >= Parts::BYTES_MAX {
+            self.flush();
+        }
+        Ok(bytes)
+    }
+
+    pub fn flush(&mut self) {
+        self.bytes = 0;
+        (self.take)(std::mem::take(&mut self.data));
     }
 }
 

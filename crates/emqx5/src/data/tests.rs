@@ -21,8 +21,26 @@ pub(super) fn pack(members: &[(&str, &[u8])]) -> Vec<u8> {
     archive::pack(Vec::new(), "b", 1, members.iter().map(|(name, bytes)| (*name, bytes.len() as u64, *bytes))).unwrap()
 }
 
-pub(super) fn read_archive(mut bytes: &[u8]) -> Result<Archive, String> {
+fn read_archive(mut bytes: &[u8]) -> Result<Archive, String> {
     Archive::read(&mut bytes, &mut std::io::sink())
+}
+
+fn gather(all: &mut ImportedData) -> impl FnMut(ImportedData) {
+    move |mut part| {
+        all.retained.append(&mut part.retained);
+        all.delayed.append(&mut part.delayed);
+        all.add_missing_from(part);
+    }
+}
+
+/// Returns the rows of a backup, and none for an archive of our own.
+pub(super) fn read_backup(mut bytes: &[u8], settings: &Settings, now: Epoch) -> Result<ImportedData, String> {
+    let (mut copy, mut all) = (Vec::new(), ImportedData::default());
+    if let Archive::Backup(backup) = Archive::read(&mut bytes, &mut copy)? {
+        backup.with_certificate_paths(&|_| String::new());
+        backup.read_tables(&mut std::io::Cursor::new(copy), settings, now, &mut gather(&mut all))?;
+    }
+    Ok(all)
 }
 
 const CHAINS: &str = r#"
@@ -84,10 +102,12 @@ fn write_database(root: &Path, node: &str, files: &[(&str, Vec<u8>)]) {
     }
 }
 
-fn read(files: &[(&str, Vec<u8>)]) -> Result<DatabaseContent, String> {
+fn read(files: &[(&str, Vec<u8>)]) -> Result<(DatabaseContent, ImportedData), String> {
     let root = tempfile::tempdir().unwrap();
     write_database(root.path(), "a@h", files);
-    OldDatabase::find(root.path(), "a@h").unwrap().unwrap().read(&settings(root.path()), NOW)
+    let (database, mut all) = (OldDatabase::find(root.path(), "a@h").unwrap().unwrap(), ImportedData::default());
+    let content = database.read(&settings(root.path()), NOW, &mut gather(&mut all))?;
+    Ok((content, all))
 }
 
 fn lists(data: &ImportedData) -> Lists {
@@ -104,8 +124,7 @@ fn rules(lists: &Lists, kind: Kind, name: &str) -> Vec<String> {
 #[test]
 fn the_backup_of_a_real_node_is_read_whole() {
     let root = tempfile::tempdir().unwrap();
-    let Ok(Archive::Backup(backup)) = read_archive(BACKUP) else { panic!("it is a backup") };
-    let data = backup.read_tables(&settings(root.path()), NOW).unwrap();
+    let data = read_backup(BACKUP, &settings(root.path()), NOW).unwrap();
     let lists = lists(&data);
     for (name, password) in [("pump-7", "secret"), ("root", "root-secret"), ("a/b ü", "other-secret")] {
         let user = lists.user(Kind::Username, name).unwrap();
@@ -124,7 +143,7 @@ fn the_backup_of_a_real_node_is_read_whole() {
     assert!(passwords::verify(&lists.account(AccountKind::User, "second").unwrap().hash, b"second-secret1"));
     assert_eq!(data.retained.iter().map(|it| it.view().expiry).collect::<Vec<_>>(), [None, Some(86_400)]);
     assert!(data.others.is_empty() && data.invalid.is_empty());
-    let later = backup.read_tables(&settings(root.path()), Epoch(2_051_222_400_000)).unwrap();
+    let later = read_backup(BACKUP, &settings(root.path()), Epoch(2_051_222_400_000)).unwrap();
     assert_eq!((later.retained.len(), self::lists(&later).bans(0).len()), (1, 3), "ended entries are left out");
 }
 
@@ -157,7 +176,7 @@ fn the_rows_of_earlier_releases_and_of_listeners_are_read_with_their_later_chang
         ("emqx_psk.DCD", log(1, r#"{psk_entry,<<"id">>,<<"s3cret">>,x}."#)),
         ("emqx_dashboard_monitor.DCD", log(1, "{emqx_monit,12000,#{}}.")),
     ]);
-    let DatabaseContent { data, warnings, written_at, .. } = content.unwrap();
+    let (DatabaseContent { warnings, written_at, .. }, data) = content.unwrap();
     let lists = lists(&data);
     let [("tcp:default", Kind::ClientId, "lamp", lamp)] = &lists.users_of_other_groups().collect::<Vec<_>>()[..] else {
         panic!()
@@ -179,6 +198,32 @@ fn the_rows_of_earlier_releases_and_of_listeners_are_read_with_their_later_chang
 }
 
 #[test]
+fn a_large_table_comes_in_small_parts_with_its_later_changes() {
+    let user = |n: u32, password| format!(r#"{{user_info,{{'tcp:default',<<"u{n}">>}},<<"{password}">>,<<>>,false}}"#);
+    let change =
+        |n, word| format!(r#"{{{{emqx_authn_mnesia,{{'tcp:default',<<"u{n}">>}}}},{},{word}}}."#, user(n, "new"));
+    let users: String = (0..12_000).map(|n| user(n, "old") + ".\n").collect();
+    for (changes, expected) in [
+        (change(1, "delete") + " " + &change(2, "write"), 11_999),
+        (change(0, "clear_table") + " " + &change(2, "write"), 1),
+    ] {
+        let root = tempfile::tempdir().unwrap();
+        let files = [("emqx_authn_mnesia.DCD", log(1, &users)), ("emqx_authn_mnesia.DCL", log(1, &changes))];
+        write_database(root.path(), "a@h", &files);
+        let (database, mut all) = (OldDatabase::find(root.path(), "a@h").unwrap().unwrap(), ImportedData::default());
+        let mut take = |part: ImportedData| {
+            assert!(part.more_records.len() < 8_000);
+            all.add_missing_from(part);
+        };
+        database.read(&settings(root.path()), NOW, &mut take).unwrap();
+        let lists = lists(&all);
+        let (.., changed) = lists.users_of_other_groups().find(|(_, _, name, _)| *name == "u2").unwrap();
+        assert!(passwords::verify(&changed.hash, b"new"));
+        assert_eq!(all.more_records.len(), expected);
+    }
+}
+
+#[test]
 fn a_table_that_protects_is_taken_whole_or_not_at_all() {
     let ban = |who: &str| log(1, &format!("{{banned,{who},<<>>,<<>>,1,infinity}}."));
     let cut = |mut bytes: Vec<u8>| bytes.drain(..bytes.len() - 3).collect::<Vec<_>>();
@@ -197,7 +242,7 @@ fn a_table_that_protects_is_taken_whole_or_not_at_all() {
         assert!(refusal.contains(cause), "{refusal}");
     }
     let warnings =
-        read(&[("emqx_retainer_message.DCD", b"text".to_vec()), ("LATEST.LOG", Vec::new())]).unwrap().warnings;
+        read(&[("emqx_retainer_message.DCD", b"text".to_vec()), ("LATEST.LOG", Vec::new())]).unwrap().0.warnings;
     assert!(warnings.iter().any(|line| line.contains("emqx_retainer_message.DCD cannot be read")));
 }
 
@@ -248,10 +293,7 @@ fn a_bad_archive_is_refused_with_its_member_and_the_cause() {
             "mnesia/emqx_acl: it has 1 damaged bytes",
         ),
     ] {
-        let refusal = read_archive(&bytes).and_then(|archive| match archive {
-            Archive::Backup(backup) => backup.read_tables(&settings(root.path()), NOW).map(drop),
-            Archive::Own => Ok(()),
-        });
+        let refusal = read_backup(&bytes, &settings(root.path()), NOW).map(drop);
         assert!(refusal.as_ref().is_err_and(|why| why.contains(cause)), "{cause}: {refusal:?}");
     }
     let large = pack(&[("zeros", &vec![0; 2 << 20])]);

@@ -7,6 +7,7 @@ use emqx5::data::archive::Archive;
 use mqtt::Message;
 use node::RecordSnapshot;
 use node::acl_file::{self, ACL_FILE};
+use node::set_aside::{read_records, read_retained};
 use platform::Clock;
 use platform::format::local_time;
 
@@ -58,11 +59,11 @@ impl Job {
 
     /// Returns an export with the data that a join or a leave has set aside. It replaces nothing in the present cluster.
     pub(super) fn export_set_aside(&self, dir: &Path) -> io::Result<Source> {
-        let (mut records, retained) = node::set_aside::read(dir).map_err(|error| match error.kind() {
+        let read = || io::Result::Ok((read_records(dir, &self.snapshot()?)?, read_retained(dir)?));
+        let (records, retained) = read().map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => io::Error::other("it is no data that release 0.6 or a later one has set aside"),
             _ => error,
         })?;
-        records.prefer(&self.snapshot()?);
         let is_missing = |it: &Message| is_exported(it) && self.node.retained().find(it.view().topic).is_none();
         let (rules, own) = (crate::rule_engine::export::rows(&records), OwnSections::default());
         let writer = ExportWriter {
@@ -73,7 +74,10 @@ impl Job {
             date: String::new(),
             on_row: &|| (),
         };
-        Spool::fill(&self.exports.data_dir, |out| writer.write(out, &mut retained.into_iter().filter(is_missing)))
+        let mut fault = None;
+        let mut retained = retained.map_while(|it| it.map_err(|error| fault = Some(error)).ok()).filter(is_missing);
+        let export = Spool::fill(&self.exports.data_dir, move |out| writer.write(out, &mut retained))?;
+        fault.map_or(Ok(export), Err)
     }
 
     fn snapshot(&self) -> io::Result<RecordSnapshot> {

@@ -120,8 +120,8 @@ pub struct Import {
     own: OwnSections,
     /// The long lists of an export.
     reader: Option<ExportReader>,
-    /// The tables of a backup of EMQX 5. Their conversion needs the new settings.
-    backup: Option<Backup>,
+    /// A backup of EMQX 5, with a copy of its tables. Their conversion needs the new settings.
+    backup: Option<(Backup, Source)>,
     /// The texts of the files that the settings name.
     files: Vec<String>,
     selection: Selection,
@@ -231,7 +231,7 @@ impl Import {
             let archive;
             (archive, content) = upload::unpack(&self.job.exports, &mut content)?;
             if let Archive::Backup(backup) = archive {
-                self.backup = Some(backup);
+                self.backup = Some((backup, content));
                 return Ok(());
             }
         }
@@ -243,7 +243,7 @@ impl Import {
 
     /// Translates the `cluster.hocon` of a backup of EMQX 5.
     fn read_configuration(&mut self, settings: &Settings) -> std::result::Result<(), String> {
-        let found = self.backup.as_ref().and_then(|it| it.with_certificate_paths(&|text| path_of(text, settings)));
+        let found = self.backup.as_ref().and_then(|(it, _)| it.with_certificate_paths(&|text| path_of(text, settings)));
         let Some((mut tree, files)) = found else { return Ok(()) };
         let trust = if self.requester.owns_node { Trust::Owner } else { Trust::Request };
         let sources = self.job.node.access_control().sources();
@@ -323,12 +323,12 @@ impl Import {
             let next = config::reload(&settings, &settings.modules, ReloadSection::None, cluster);
             settings = Arc::new(next.map_err(nothing_imported)?);
         }
-        if let Some(backup) = backup.take() {
-            let mut tables = backup.read_tables(&settings, Clock::epoch()).map_err(nothing_imported)?;
-            tenants::check_logins(&job.node, &tables).map_err(import_failed)?;
-            data.retained = std::mem::take(&mut tables.retained);
-            data.add_missing_from(tables);
-        }
+        // This pass checks all tables, and keeps only the accounts.
+        read_tables(backup, &settings, &mut |mut part| {
+            tenants::check_logins(&job.node, &part).map_err(import_failed)?;
+            data.more_records.extend(part.more_records.extract_if(.., |record| record.is_account()));
+            Ok(())
+        })?;
         let accounts = Accounts::of(requester);
         if accounts == Accounts::Excluded
             && (!data.accounts.is_empty() || data.more_records.iter().any(Record::is_account))
@@ -344,6 +344,10 @@ impl Import {
         let hash = LegacyHash::from_settings(&settings);
         self.accounts = store(job, data.records(hash), done)?;
         report_skipped(data, done);
+        read_tables(backup, &settings, &mut |mut part| {
+            report_skipped(&mut part, done);
+            store(job, part.more_records.into_iter().filter(|record| !record.is_account()), done).map(drop)
+        })?;
         let Some(reader) = reader else { return Ok(()) };
         reader.access(&mut |mut part, rows| {
             selection.filter(&mut part);
@@ -359,7 +363,7 @@ impl Import {
     }
 
     fn write_messages(&mut self) -> Result<()> {
-        let Import { job, data, reader, selection, done, .. } = self;
+        let Import { job, reader, backup, selection, done, .. } = self;
         let mut write = |mut part: ImportedData, rows| {
             selection.filter(&mut part);
             report_skipped(&mut part, done);
@@ -378,9 +382,24 @@ impl Import {
         };
         match reader {
             Some(reader) => reader.retained(&mut write),
-            None => write(std::mem::take(data), 0),
+            None => read_tables(backup, &job.node.settings(), &mut |part| {
+                write(ImportedData { retained: part.retained, ..ImportedData::default() }, 0)
+            }),
         }
     }
+}
+
+/// Gives `take` the rows of a backup in parts, until it fails.
+fn read_tables(
+    backup: &mut Option<(Backup, Source)>,
+    settings: &Settings,
+    take: &mut dyn FnMut(ImportedData) -> Result<()>,
+) -> Result<()> {
+    let Some((backup, copy)) = backup else { return Ok(()) };
+    let mut fault = None;
+    let mut take = |part| fault = fault.take().or_else(|| take(part).err());
+    backup.read_tables(copy, settings, Clock::epoch(), &mut take).map_err(nothing_imported)?;
+    fault.map_or(Ok(()), Err)
 }
 
 /// Returns the accounts, which it has not written.

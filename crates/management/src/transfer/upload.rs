@@ -104,7 +104,7 @@ fn read_archive(exports: &Exports, packed: &mut Source, export: &mut dyn Write) 
     packed.rewind().map(|()| archive).map_err(failed)
 }
 
-/// Reads an archive. The source is the export of one of our own.
+/// Reads an archive. The source is the export of one of our own, or the tables of a backup.
 pub(super) fn unpack(exports: &Exports, packed: &mut Source) -> Result<(Archive, Source)> {
     let mut export = Spool::new(&exports.data_dir).map_err(failed)?;
     let archive = read_archive(exports, packed, &mut export)?;

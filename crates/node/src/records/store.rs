@@ -37,15 +37,6 @@ impl RecordSnapshot {
         &rest[..rest.partition_point(|(key, _)| key.starts_with(prefix))]
     }
 
-    /// Gives each record the value that it has in another snapshot, if it is there.
-    pub fn prefer(&mut self, other: &RecordSnapshot) {
-        for (key, value) in &mut self.0 {
-            if let Ok(at) = other.0.binary_search_by_key(&&*key, |(key, _)| key) {
-                *value = other.0[at].1.clone();
-            }
-        }
-    }
-
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.entries().flat_map(<[_; 2]>::from).for_each(|part| crate::set_aside::put_part(&mut out, part));

@@ -59,8 +59,8 @@ impl Storage {
         let delayed = Arc::new(delayed);
         let access = RecordStore::open(&store, disk.disk(), clock.clone(), CLIENT_RECORDS, |stamp| stamps.push(stamp));
         let mut access = access.map_err(unreadable)?;
-        let taken =
-            takeover.map(|takeover| takeover.store(&mut access, &mut *retained.write(), &delayed, &disk.disk()));
+        let taken = takeover
+            .map(|takeover| takeover.store(settings, &mut access, &mut *retained.write(), &delayed, &disk.disk()));
         let taken_messages = taken.transpose().map_err(StartError)?.flatten();
         let access_control = Arc::new(
             AccessControl::open(

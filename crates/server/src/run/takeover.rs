@@ -1,7 +1,7 @@
 //! Takes the data directory of EMQX 5 over, before the node serves anybody (ADR 0084).
 //!
-//! Everything is read before anything is stored, and the state file is written last. So a start that has failed is repeated
-//! whole, and a finished takeover never is.
+//! Everything is checked before anything is stored, and the state file is written last. So a start that has failed is repeated
+//! whole, and a finished takeover never is. Both passes read the database in parts.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use auth::{Account, AccountKind};
 use cluster::{Records, Stamp};
 use config::Settings;
-use emqx4::{DelayedMessage, ImportedData};
+use emqx4::{DelayedMessage, ImportedData, Record};
 use emqx5::data::files::{self, Files};
 use emqx5::data::{DatabaseContent, OldDatabase, TakeoverState, USERS_WITHOUT_CHAIN, account_without_password};
 use mqtt::Epoch;
@@ -32,9 +32,28 @@ pub(super) struct Takeover {
     data_dir: PathBuf,
     /// The state before this start. `None` if the node has nothing of the old data.
     before: Option<TakeoverState>,
-    database: Option<(OldDatabase, DatabaseContent)>,
+    database: Option<(OldDatabase, DatabaseContent, Summary)>,
     files: Files,
     now: Epoch,
+}
+
+/// What the first pass keeps of the rows of a database.
+#[derive(Default)]
+struct Summary {
+    counts: BTreeMap<&'static str, usize>,
+    /// The accounts, and the names of the skipped rows.
+    data: ImportedData,
+}
+
+impl Summary {
+    fn add(&mut self, mut part: ImportedData) {
+        let messages = [("retained messages", part.retained.len()), ("delayed messages", part.delayed.len())];
+        for (kind, count) in part.more_records.iter().map(|record| (record.kind, 1)).chain(messages) {
+            *self.counts.entry(kind).or_default() += count;
+        }
+        part.more_records.retain(Record::is_account);
+        self.data.add_missing_from(part);
+    }
 }
 
 impl Takeover {
@@ -62,9 +81,10 @@ impl Takeover {
         // A later run means that the operator has gone back to EMQX 5 for a while.
         let database = match found.filter(|database| last_run < Some(database.last_run) || has_users_left) {
             Some(database) => {
-                let mut content = database.read(settings, now).map_err(refusal)?;
-                lock_shipped_account(settings, &mut content.data);
-                Some((database, content))
+                let mut summary = Summary::default();
+                let content = database.read(settings, now, &mut |part| summary.add(part)).map_err(refusal)?;
+                lock_shipped_account(settings, &mut summary.data);
+                Some((database, content, summary))
             }
             None if before.is_some() => return Ok(None),
             None => None,
@@ -79,6 +99,7 @@ impl Takeover {
     /// A text for the operator.
     pub fn store(
         self,
+        settings: &Settings,
         records: &mut dyn Records,
         retained: &mut dyn Records,
         delayed: &Arc<DelayedStore>,
@@ -92,29 +113,49 @@ impl Takeover {
             ..TakeoverState::default()
         });
         let (mut id, mut migration) = ("files".to_owned(), Migration { taken_at: now.0, ..Migration::default() });
-        let mut data = ImportedData::default();
-        if let Some((database, content)) = database {
-            let DatabaseContent { installation, members, written_at, warnings, .. } = content;
+        let (mut accounts, mut keys) = (ImportedData::default(), Vec::new());
+        let unstored = |why: String| format!("The data of EMQX 5 cannot be stored: {why}");
+        if let Some((database, content, summary)) = database {
+            let DatabaseContent { installation, members, written_at, warnings } = content;
             id = format!("{installation} {} {}", database.node(), database.last_run);
             migration = Migration { installation, members, written_at, ..migration };
-            data = content.data;
             let is_repeated = last_run == Some(database.last_run);
             // Users that were left can follow only while the cluster still knows which of the others it has deleted.
             if is_repeated && stored_migration(records, &id).is_none_or(|known| !known.is_recent(now)) {
                 state.has_users_left = false;
                 return state.write(&data_dir).map(|()| None);
             }
-            // An earlier run has published the messages that are due, and knows which of the others were deleted.
-            data.delayed.retain(|message| !is_repeated && (last_run.is_none() || message.due > now));
-            log_summary(&database, &data, &warnings);
+            log_summary(&database, &summary, &warnings);
+            let is_later = |it: &Migration| it.installation == migration.installation && it.stamp() > migration.stamp();
+            let (is_outdated, mut fault) = (Migration::all_in(records).iter().any(is_later), None);
+            let mut store = |mut part: ImportedData| {
+                // An earlier run has published the messages that are due, and knows which of the others were deleted.
+                part.delayed.retain(|message| !is_repeated && (last_run.is_none() || message.due > now));
+                keys.extend(store_delayed_messages(&part.delayed, delayed));
+                // Of several databases of one installation, only the latest has the records that count.
+                part.more_records.retain(|record| !is_outdated && !record.is_account());
+                migrated_data(&migration, part).merge_into(records, retained, now);
+                // The wait keeps the queue of the disk short.
+                import::sync(disk)
+            };
+            let mut take = |part| fault = fault.take().or_else(|| store(part).err());
+            database.read(settings, now, &mut take).map_err(unstored)?;
+            fault.map_or(Ok(()), Err).map_err(unstored)?;
             state.last_run = Some(database.last_run);
-            state.has_users_left = data.others.contains_key(USERS_WITHOUT_CHAIN);
+            state.has_users_left = summary.data.others.contains_key(USERS_WITHOUT_CHAIN);
+            accounts = summary.data;
         } else if files.is_empty() {
             return state.write(&data_dir).map(|()| None);
         }
-        let keys = store_delayed_messages(&data.delayed, delayed);
-        migrated_data(&id, &migration, data, &files).merge_into(records, retained, now);
-        import::sync(disk).map_err(|why| format!("The data of EMQX 5 cannot be stored: {why}"))?;
+        // The record of the takeover comes last, as it removes the records that only an earlier database had.
+        let mut last = migrated_data(&migration, accounts);
+        for (name, content) in &files {
+            let key = RecordKind(files::RECORD_KIND).key(name);
+            last.records.insert(key, (migration.stamp(), Some(files::encode(content))));
+        }
+        last.records.insert(MIGRATIONS.key(&id), (stamp_at(now), Some(migration.encode())));
+        last.merge_into(records, retained, now);
+        import::sync(disk).map_err(unstored)?;
         state.write(&data_dir)?;
         let taken = stored_migration(records, &id).filter(|_| !keys.is_empty());
         Ok(taken.map(|migration| TakenMessages { id, migration, keys: keys.into(), delayed: delayed.clone() }))
@@ -137,13 +178,9 @@ fn stored_migration(records: &dyn Records, id: &str) -> Option<Migration> {
     found
 }
 
-fn migrated_data(id: &str, migration: &Migration, data: ImportedData, files: &Files) -> MigratedData {
-    let now = Epoch(migration.taken_at);
-    let files = files.iter().map(|(name, content)| (RecordKind(files::RECORD_KIND).key(name), files::encode(content)));
-    let records = data.more_records.into_iter().map(|record| (record.key, record.value)).chain(files);
-    let mut migrated = MigratedData::default();
-    migrated.records.extend(records.map(|(key, value)| (key, (migration.stamp(), Some(value)))));
-    migrated.records.insert(MIGRATIONS.key(id), (stamp_at(now), Some(migration.encode())));
+fn migrated_data(migration: &Migration, data: ImportedData) -> MigratedData {
+    let (now, mut migrated) = (Epoch(migration.taken_at), MigratedData::default());
+    migrated.records.extend(data.more_records.into_iter().map(|it| (it.key, (migration.stamp(), Some(it.value)))));
     for message in data.retained {
         let stamp = stamp_at(message.view().created.min(now));
         migrated.retained.insert(message.topic_bytes().to_vec(), (stamp, Some(message.as_bytes().to_vec())));
@@ -170,12 +207,9 @@ fn store_delayed_messages(messages: &[DelayedMessage], delayed: &Arc<DelayedStor
     keys
 }
 
-fn log_summary(database: &OldDatabase, data: &ImportedData, warnings: &[String]) {
-    let mut counts =
-        BTreeMap::from([("retained messages", data.retained.len()), ("delayed messages", data.delayed.len())]);
-    data.more_records.iter().for_each(|record| *counts.entry(record.kind).or_default() += 1);
-    counts.retain(|kind, count| !kind.is_empty() && *count > 0);
-    let taken = Vec::from_iter(counts.iter().map(|(kind, count)| format!("{kind}: {count}"))).join(", ");
+fn log_summary(database: &OldDatabase, Summary { counts, data }: &Summary, warnings: &[String]) {
+    let counts = counts.iter().filter(|(kind, count)| !kind.is_empty() && **count > 0);
+    let taken = Vec::from_iter(counts.map(|(kind, count)| format!("{kind}: {count}"))).join(", ");
     tracing::warn!(target: NOTICE, dir = %database.dir.display(), taken, "the node takes over the data of EMQX 5");
     for dir in &database.others {
         tracing::warn!(dir = %dir.display(), "the database of another node name is not taken over");
