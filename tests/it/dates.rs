@@ -4,10 +4,13 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 
+use serde_json::{Value, json};
+
 use crate::devices::{ACCEPTED, EC, LIBRARIES, answer, authority, issue, listener, openssl};
 use crate::node::{Node, until};
+use crate::plugins::{change, configure};
 use crate::revocation::{index, serve};
-use crate::rules::active_alarm;
+use crate::rules::{active_alarm, data, get};
 
 fn alarm(node: &Node, name: &str) -> String {
     active_alarm(node, name)["message"].as_str().unwrap_or_default().to_owned()
@@ -53,6 +56,49 @@ fn the_ends_of_a_chain_a_trusted_ca_and_a_list_are_announced_with_their_files() 
     }
     write_list(&folder, "list.pem", 9, "-crldays 3", "");
     until("a fresh list has no alarm, however short its life", || about("/crl").is_empty());
+}
+
+#[test]
+fn the_certificates_of_outgoing_connections_are_watched_until_they_are_renewed_or_unused() {
+    let mut node = Node::new();
+    let folder = authority(&node);
+    issue(&folder, "own", EC, "ca", "-days 3", "");
+    let (port, [cert, key]) =
+        (node.port(6), ["own.pem", "own.key"].map(|file| folder.join(file).display().to_string()));
+    openssl(&folder, "req -new -x509 -days 5 -keyout far.key -out far.pem -nodes -subj /CN=Far");
+    let files = format!("certfile = {cert}\nP.keyfile = {key}\nP.cacertfile = etc/own/far.pem\nP.verify = true");
+    let bridge = format!("P.address = 127.0.0.1:{port}\nP.ssl = on\nP.forwards = up/#\nP.start_type = auto\nP.{files}");
+    configure(&node, "emqx_bridge_mqtt", &bridge.replace("P.", "bridge.mqtt.up."));
+    let login = format!("auth.http.auth_req.url = https://127.0.0.1:{port}/\nP.{files}");
+    configure(&node, "emqx_auth_http", &login.replace("P.", "auth.http.ssl."));
+    node.start();
+    ["emqx_bridge_mqtt", "emqx_auth_http"].iter().for_each(|plugin| _ = change(&node, "load", plugin).ok());
+    let upload = |file: &str| json!({"file": fs::read_to_string(file).unwrap(), "filename": "x"});
+    for (id, cert, key) in [("path", json!(cert), json!(key)), ("upload", upload(&cert), upload(&key))] {
+        let config = json!({"url": format!("https://127.0.0.1:{port}"), "certfile": cert, "keyfile": key});
+        data(&node, "POST resources", json!({"id": id, "type": "web_hook", "config": config}));
+    }
+    let about = |user: &str| alarm(&node, &format!("certificate_expires/{user}"));
+    let is_listed = |user: &str| get(&node, "certificates").as_array().unwrap().iter().any(|it| it["listener"] == user);
+    let with_paths = ["bridge.mqtt.up", "auth.http", "resource:path"];
+    for user in with_paths {
+        until(user, || about(user).contains("own.pem") && is_listed(user));
+    }
+    until("the upload is watched", || about("resource:upload").contains("the uploaded certfile"));
+    until("the CA is watched", || about("bridge.mqtt.up/ca").contains("CN=Far"));
+
+    fs::write(&cert, "no certificate").unwrap();
+    until("the old file stays", || !alarm(&node, "tls_file_invalid/bridge.mqtt.up").is_empty());
+    issue(&folder, "own", EC, "ca", "-days 400", "");
+    for user in with_paths {
+        until(user, || about(user).is_empty() && alarm(&node, &format!("tls_file_invalid/{user}")).is_empty());
+    }
+    assert!(is_listed("resource:path") && !about("resource:upload").is_empty());
+    data(&node, "DELETE resources/upload", Value::Null);
+    ["emqx_bridge_mqtt", "emqx_auth_http"].iter().for_each(|plugin| _ = change(&node, "unload", plugin).ok());
+    for user in ["resource:upload", "bridge.mqtt.up", "auth.http"] {
+        until(user, || !is_listed(user) && about(user).is_empty() && about(&format!("{user}/ca")).is_empty());
+    }
 }
 
 #[test]

@@ -411,6 +411,34 @@ fn a_lower_limit_in_a_file_needs_consent_too() {
 }
 
 #[test]
+fn a_lower_limit_in_the_rules_file_needs_consent() {
+    let (node, receiver) = (&cluster(1, "memory")[0], Receiver::start());
+    receiver.answer_with(503);
+    let write = |ttl: &str| {
+        let action =
+            json!({"id": "post", "name": "data_to_webserver", "params": {"$resource": "web", "request_ttl": ttl}});
+        let rule = json!({"id": "r", "rawsql": r#"SELECT * FROM "t/#""#, "actions": [action]});
+        let all =
+            json!({"resources": [{"id": "web", "type": "web_hook", "config": {"url": receiver.url}}], "rules": [rule]});
+        std::fs::write(node.root.join("etc/rules.json"), all.to_string()).unwrap();
+    };
+    write("1h");
+    crate::plugins::configure(node, "emqx_rule_engine", "rule_engine.definitions = etc/rules.json\n");
+    node.ctl(&["conf", "reload"]).ok();
+    until("the rule runs", || api(node, "GET buffers/r%2Fpost", Value::Null)["data"][0].is_object());
+    publish(node, "t");
+    until("the records wait", || count_in_buffer(node, "r%2Fpost", "queued") == Some(COUNT));
+    write("1s");
+    node.ctl(&["conf", "reload", "--dry-run"]).has("7 records of the buffer r/post").ok();
+    node.ctl(&["conf", "reload"]).has("7 records of the buffer r/post").has("--yes").fails();
+    assert_eq!(count_in_buffer(node, "r%2Fpost", "queued"), Some(COUNT));
+    node.ctl(&["conf", "reload", "--yes"]).ok();
+    assert_eq!(get(node, "rules/r")["actions"][0]["params"]["request_ttl"], "1s");
+    until("the records have expired", || count_in_buffer(node, "r%2Fpost", "queued").is_none());
+    assert!(!crate::live::has_alarm(node, "rule_definitions"));
+}
+
+#[test]
 fn a_lower_limit_of_the_web_hook_needs_consent_while_records_wait() {
     let (node, receiver) = (&cluster(1, "memory")[0], Receiver::start());
     receiver.answer_with(503);

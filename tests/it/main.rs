@@ -119,6 +119,7 @@ mod tls_records;
 mod topic_tree;
 mod traces;
 mod upgrade;
+mod verdicts;
 mod viewer_secrets;
 mod views;
 mod ways_in;

@@ -102,7 +102,7 @@ fn an_explanation_names_the_rule_that_decides_and_counts_nothing() {
 
     let too_high = explain("action=publish&clientid=c1&topic=t&qos=2");
     assert_eq!((&too_high["result"], &too_high["steps"][0]["source"]), (&json!("deny"), &json!("zone")));
-    assert_eq!(explain("action=connect&clientid=new")["result"], "allow");
+    assert_eq!(explain("action=connect&clientid=new&anonymous=true")["result"], "allow");
     // The session gives the user name.
     node.ctl(&["acl", "add", "username", "joe", "t", "pub", "deny"]).ok();
     let by_name = explain("action=publish&clientid=c1&topic=t");

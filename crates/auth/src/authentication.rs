@@ -15,12 +15,24 @@ use crate::methods::built_in::refusal;
 use crate::sources::Sources;
 use crate::worker_pool::{LoginAttempt, LoginCheckJob};
 
+const HAS_PASSWORD: &str = "It has a password here, and gets in if it sends the right one.";
+
 /// Result of [`Sources::decide`].
 pub enum Decision {
     Allow(Option<Arc<Grant>>),
     Deny(Denial),
     /// The check takes time: pass it to [`AccessControl::start_check`].
     Later(SlowCheck),
+}
+
+/// Result of [`AccessControl::explain_login`].
+#[derive(Default)]
+pub struct ExplainedLogin {
+    pub steps: Vec<DecisionStep>,
+    /// The permissions that the login would give.
+    pub grant: Option<Arc<Grant>>,
+    /// The back end that would be asked. Only its answer tells the permissions.
+    pub back_end: Option<&'static str>,
 }
 
 /// A check that has to run outside the shard threads.
@@ -76,7 +88,7 @@ impl SlowCheck {
     fn into_decision(self, trail: &mut DecisionTrace<'_>) -> Decision {
         let text = || match self.asked {
             Some(name) => format!("{name} is asked, and lets it in if its password is right."),
-            None => "It has a password here, and gets in if it sends the right one.".into(),
+            None => HAS_PASSWORD.into(),
         };
         trail.record_step(DecisionSource::User, Some(Verdict::Allow), text);
         Decision::Later(self)
@@ -85,11 +97,21 @@ impl SlowCheck {
 
 impl AccessControl {
     /// Explains whether a client may connect. The password is assumed to be correct and is not compared.
-    pub fn explain_login(&self, request: &LoginRequest<'_>, zone: &Zone) -> Vec<DecisionStep> {
-        let mut steps = Vec::new();
-        let request = LoginRequest { password: Some(b""), ..*request };
-        self.sources.load().decide_step_by_step(&request, zone, None, &mut DecisionTrace(Some(&mut steps)));
-        steps
+    pub fn explain_login(&self, request: &LoginRequest<'_>, zone: &Zone) -> ExplainedLogin {
+        let (sources, mut login) = (self.sources.load(), ExplainedLogin::default());
+        let (request, trail) =
+            (&LoginRequest { password: Some(b""), ..*request }, &mut DecisionTrace(Some(&mut login.steps)));
+        match sources.decide_step_by_step(request, zone, None, trail) {
+            Decision::Allow(grant) => {
+                login.grant = grant;
+                if let Err(Denial::Tenant(fault)) = sources.choose_tenant(&mut login.grant, request, zone) {
+                    trail.record_step(DecisionSource::Login, Some(Verdict::Deny), || fault.text().into());
+                }
+            }
+            Decision::Later(check) => login.back_end = check.asked,
+            Decision::Deny(_) => {}
+        }
+        login
     }
 
     /// Starts a slow check. `done` gets the answer on another thread, unless `is_wanted` has been
@@ -206,7 +228,7 @@ impl Sources {
         match self.ask_methods(request, zone, earlier, trail) {
             Err(check) => check.into_decision(trail),
             Ok(Answer::Allow(grant)) => {
-                trail.record_step(DecisionSource::User, Some(Verdict::Allow), || "A login method lets it in.".into());
+                trail.record_step(DecisionSource::User, Some(Verdict::Allow), || HAS_PASSWORD.into());
                 self.allow_verified(grant, request)
             }
             Ok(Answer::Provisional(true)) => self.allow_verified(self.mark_external(None), request),
@@ -272,12 +294,10 @@ impl Sources {
         let closed = self.hook.as_ref().map(|_| Zone { allow_anonymous: AnonymousPolicy::Deny, ..zone.clone() });
         let (outcome, text) = match self.ask_methods(request, closed.as_ref().unwrap_or(zone), earlier, trail) {
             Err(check) => return check.into_decision(trail),
-            Ok(Answer::Allow(grant)) => (Ok(grant), "A source lets it in."),
+            Ok(Answer::Allow(grant)) => (Ok(grant), HAS_PASSWORD),
             Ok(Answer::Provisional(true)) => (Ok(None), "A source lets it in."),
             // An explanation assumes the right password.
-            Ok(Answer::Deny(Denial::BadUserNameOrPassword)) if !trail.is_for_real_client() => {
-                (Ok(None), "It has a password here, and gets in if it sends the right one.")
-            }
+            Ok(Answer::Deny(Denial::BadUserNameOrPassword)) if !trail.is_for_real_client() => (Ok(None), HAS_PASSWORD),
             Ok(Answer::Deny(reason)) => (Err(reason), "A source refuses it."),
             Ok(Answer::Failed(_) | Answer::FailedClosed(_)) => {
                 (Err(Denial::ServerUnavailable), "auth.on_error = deny, and a source has failed.")
@@ -365,7 +385,10 @@ impl Sources {
         };
         let methods = self.named_methods_for(request.listener, zone).chain(self.methods_for(zone));
         for (index, method) in methods.enumerate().skip(next) {
-            let mut check = method.check(request, zone);
+            let mut check = match trail.is_for_real_client() {
+                true => method.check(request, zone),
+                false => method.check_without_password(request, zone),
+            };
             if let Some(usage) = self.login_usage.get(method.name()).filter(|_| trail.is_for_real_client()) {
                 check = usage.instrument_check(check);
             }

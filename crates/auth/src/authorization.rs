@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use config::{HOOK_SOURCE, ReadCheck, Zone};
-use model::access::{AclAnswer, AclFailure, AclSubject, Grant, Operation, ReadRules, Verdict};
+use model::access::{AclAnswer, AclCache, AclFailure, AclSubject, Grant, Operation, ReadRules, Verdict};
 use platform::background::with_cpu_yields;
 
 use crate::access_control::AccessControl;
@@ -14,7 +14,7 @@ use crate::back_end::thread::OpenBackEnd;
 use crate::explain::{self, DecisionSource, DecisionStep, DecisionTrace};
 use crate::hook::{AccessHook, HookAnswer, HookRequest, Permission};
 use crate::method::Method;
-use crate::sources::AclSource;
+use crate::sources::{AclSource, Sources};
 use crate::usage::Outcome;
 
 /// The publish and subscribe operations of one client that back ends must authorize.
@@ -76,15 +76,16 @@ impl AccessControl {
         topic: &str,
         trail: &mut DecisionTrace<'_>,
     ) -> AclAnswer {
-        let decided = |verdict, failure, source: Option<&str>| AclAnswer {
+        let sources = self.sources();
+        let decided = |verdict, failure, source: Option<AclSource>| AclAnswer {
             operation,
             topic: topic.to_owned(),
             verdict,
             failure,
-            source: source.map(Arc::from),
+            source: source.map(|it| sources.name_in_events(it).into()),
+            back_end: source.and_then(|it| sources.position_of_remote(it)),
         };
         let mut failure = None;
-        let sources = self.sources();
         let who = &mut request.subject(grant);
         if let Some(verdict) = sources.login_verdict(who, operation, topic, trail) {
             return decided(verdict, failure, None);
@@ -97,7 +98,7 @@ impl AccessControl {
             if source.is_remote() {
                 who.denials = client.as_subject().denials;
             }
-            let (began, decider) = (Instant::now(), Some(sources.name_in_events(source)));
+            let (began, decider) = (Instant::now(), Some(source));
             if matches!(operation, Operation::Receive { .. }) {
                 let Some(verdict) = sources.local_verdict(source, who, operation, topic, trail) else { continue };
                 return decided(verdict, failure, decider);
@@ -171,7 +172,7 @@ impl AccessControl {
                 describe_verdict(HOOK_SOURCE, fallback)
             }),
         }
-        decided(fallback, failure, provisional.map(|_| HOOK_SOURCE))
+        decided(fallback, failure, provisional.map(|_| AclSource::Hook))
     }
 
     /// Explains whether a client may publish to a topic or subscribe a filter. Back ends are asked as for a real client.
@@ -196,26 +197,42 @@ impl AccessControl {
     pub fn read_rules(&self, request: &AclRequest, grant: Option<&Grant>) -> Option<ReadRules> {
         self.sources.load().read_rules(&request.subject(grant))
     }
+}
 
-    /// Returns the rule that decides about an operation, in words. Back ends are not asked again.
-    pub fn deciding_rule(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> String {
-        let (sources, mut steps) = (self.sources.load(), Vec::new());
-        if sources.login_verdict(who, operation, topic, &mut DecisionTrace(Some(&mut steps))).is_some() {
-            return steps.pop().map(|step| step.text).unwrap_or_default();
+impl Sources {
+    fn position_of_remote(&self, source: AclSource) -> Option<u8> {
+        self.acl_sources.iter().position(|(_, known)| *known == source && source.is_remote())?.try_into().ok()
+    }
+
+    /// See [`model::access::Access::deciding_rule`].
+    pub(crate) fn deciding_rule(
+        &self,
+        who: &AclSubject<'_>,
+        (operation, topic): (Operation, &str),
+        cache: Option<&AclCache>,
+    ) -> (Verdict, String) {
+        let name = |position: u8| self.acl_sources.get(usize::from(position)).map_or("A back end", |(name, _)| name);
+        match cache.and_then(|cache| cache.back_end_answer(operation, topic)) {
+            Some(&AclAnswer { verdict, back_end: Some(position), failure: Some(AclFailure::Final), .. }) => {
+                return (verdict, format!("{} has failed.", name(position)));
+            }
+            Some(&AclAnswer { verdict, back_end: Some(position), .. }) => {
+                return (verdict, describe_verdict(name(position), verdict));
+            }
+            None if let Some((position, verdict)) = cache.and_then(|it| it.cached_back_end(operation, topic)) => {
+                return (verdict, format!("The ACL cache has this answer of {}.", name(position)));
+            }
+            _ => {}
         }
-        for source in sources.sources_for(who) {
-            let is_asked = !matches!(operation, Operation::Receive { .. });
-            if is_asked && let AclSource::BackEnd(number) = source {
-                return format!("{} was asked.", sources.back_ends[number].name());
-            }
-            if is_asked && source == AclSource::Hook {
-                return format!("{HOOK_SOURCE} was asked.");
-            }
-            if sources.local_verdict(source, who, operation, topic, &mut DecisionTrace(Some(&mut steps))).is_some() {
-                return steps.pop().map(|step| step.text).unwrap_or_default();
-            }
+        let mut steps = Vec::new();
+        let trail = &mut DecisionTrace(Some(&mut steps));
+        let matched = self.login_verdict(who, operation, topic, trail).or_else(|| {
+            self.sources_for(who).find_map(|source| self.local_verdict(source, who, operation, topic, trail))
+        });
+        match matched.zip(steps.pop()) {
+            Some((verdict, step)) => (verdict, step.text),
+            None => (self.no_match(who), explain::NO_RULE.to_owned()),
         }
-        explain::NO_RULE.to_owned()
     }
 }
 

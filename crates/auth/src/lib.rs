@@ -37,7 +37,7 @@ pub use access_control::{
 };
 pub use accounts::{ACCOUNT, Account, AccountKind, Role};
 pub use acl_file::read as read_rules;
-pub use authentication::{Decision, SlowAnswer, SlowCheck};
+pub use authentication::{Decision, ExplainedLogin, SlowAnswer, SlowCheck};
 pub use authorization::AclRequest;
 pub use back_end::limiter::BackEndMetrics;
 pub use back_end::shipped_acl::FailingDefaultAcl;
@@ -49,7 +49,7 @@ pub use lists::{
     StoredUser, TENANT, Tenant, TenantLimits, TenantRecord, TenantState, User, ban_file, is_valid_name, user_file,
 };
 pub use membership::Membership;
-pub use method::{Denial, LoginRequest};
+pub use method::{Denial, LoginRequest, TenantFault};
 pub use methods::{open_back_end, open_back_ends};
 pub use model::access::{AclAnswer, Grant};
 pub use named::trial::{TrialOutcome, TrialQuestion};

@@ -86,6 +86,27 @@ pub enum Denial {
     /// A back end that might know the client is unreachable. The client may try again.
     ServerUnavailable,
     ServerBusy,
+    Tenant(TenantFault),
+}
+
+/// Reason why a login that is right gives no valid tenant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TenantFault {
+    Missing,
+    Ambiguous,
+    Unknown,
+    Inactive,
+}
+
+impl TenantFault {
+    pub fn text(self) -> &'static str {
+        match self {
+            TenantFault::Missing => "Its login names no tenant, and tenants.required is on.",
+            TenantFault::Ambiguous => "Its login names two tenants.",
+            TenantFault::Unknown => "Its login names a tenant that does not exist.",
+            TenantFault::Inactive => "Its tenant is suspended or does not exist.",
+        }
+    }
 }
 
 /// The error of a back end that answers a login with "unavailable" or "busy".
@@ -125,6 +146,11 @@ pub trait Method: Send + Sync {
 
     /// Checks a client. This runs on a shard thread and must not block.
     fn check(&self, request: &LoginRequest<'_>, zone: &Zone) -> CheckOutcome;
+
+    /// Checks a client as if it had the right password, and records nothing.
+    fn check_without_password(&self, request: &LoginRequest<'_>, zone: &Zone) -> CheckOutcome {
+        self.check(request, zone)
+    }
 }
 
 /// Result of [`Method::check`].

@@ -222,6 +222,13 @@ impl Method for NamedMethod {
         }
         self.method.check(request, zone)
     }
+
+    fn check_without_password(&self, request: &LoginRequest<'_>, zone: &Zone) -> CheckOutcome {
+        if self.config.kind == SourceType::Scram {
+            return self.check(request, zone);
+        }
+        self.method.check_without_password(request, zone)
+    }
 }
 
 struct RemoteBackEnd {

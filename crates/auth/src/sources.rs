@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use config::{HOOK_SOURCE, Settings, SourcePurpose};
-use model::access::{Access, AclSubject, Denials, Operation, QoS, ReadRules, Verdict};
+use model::access::{Access, AclCache, AclSubject, Denials, Operation, QoS, ReadRules, Verdict};
 use parking_lot::RwLock;
 use platform::Clock;
 
@@ -515,6 +515,15 @@ impl Access for Authorizer {
             self.sources.local_verdict(*source, who, operation, topic, &mut DecisionTrace::default()).is_some()
         };
         self.sources.sources_for(who).find(decides).map(|source| self.sources.name_in_events(source))
+    }
+
+    fn deciding_rule(
+        &self,
+        who: &AclSubject<'_>,
+        asked: (Operation, &str),
+        cache: Option<&AclCache>,
+    ) -> (Verdict, String) {
+        self.sources.deciding_rule(who, asked, cache)
     }
 
     fn read_rules(&self, who: &AclSubject<'_>) -> Option<ReadRules> {

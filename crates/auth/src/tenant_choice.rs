@@ -8,7 +8,7 @@ use config::expression::{Node, Variable};
 use model::access::Grant;
 
 use crate::back_end::tenant_fields::{EXTERNAL, PLAIN_FIELD, add_field};
-use crate::method::{Denial, LoginRequest};
+use crate::method::{Denial, LoginRequest, TenantFault};
 use crate::sources::Sources;
 
 impl Sources {
@@ -39,22 +39,22 @@ impl Sources {
                 return Ok(());
             }
             tracing::warn!(clientid = request.client_id, "a login names no tenant, and tenants.required refuses it");
-            return Err(Denial::NotAuthorized);
+            return Err(Denial::Tenant(TenantFault::Missing));
         };
-        let refuse = |cause: &str| {
+        let refuse = |cause: &str, fault| {
             tracing::warn!(
                 clientid = request.client_id,
                 tenant = format!("{tenant:.80}"),
                 cause,
                 "a login has no valid tenant"
             );
-            Err(Denial::NotAuthorized)
+            Err(Denial::Tenant(fault))
         };
         if names.into_iter().flatten().any(|other| other != tenant) {
-            return refuse("the login names a second tenant");
+            return refuse("the login names a second tenant", TenantFault::Ambiguous);
         }
         if self.lists.read().tenant(tenant).is_none() {
-            return refuse("no tenant has this name");
+            return refuse("no tenant has this name", TenantFault::Unknown);
         }
         let tenant = Arc::<str>::from(tenant);
         let grant = Arc::make_mut(grant.get_or_insert_default());
@@ -98,7 +98,7 @@ impl Sources {
     /// The tenant is not active, or the client is banned.
     pub fn check_stored_id(&self, client: &model::info::ClientIdentity<'_>, zone: &Zone) -> Result<(), Denial> {
         if mqtt::tenant::of(client.client_id).is_some_and(|tenant| !self.lists.read().is_active_tenant(tenant)) {
-            return Err(Denial::NotAuthorized);
+            return Err(Denial::Tenant(TenantFault::Inactive));
         }
         let is_open = zone.enable_ban && self.lists.read().defers_client_id_bans();
         if is_open && self.is_banned(client) { Err(Denial::Banned) } else { Ok(()) }
@@ -194,9 +194,9 @@ mod tests {
         };
         assert_eq!(choose(field("t", "bolt"), &[("t", "username")]), Ok(Some("bolt".into())));
         assert_eq!(choose(field("other", "bolt"), &[]), Ok(None));
-        assert_eq!(choose(field("t", "bolt"), &[("t", "cn")]), Err(Denial::NotAuthorized));
+        assert_eq!(choose(field("t", "bolt"), &[("t", "cn")]), Err(Denial::Tenant(TenantFault::Ambiguous)));
         for unknown in ["", "nobody", "acme/x", "+"] {
-            assert_eq!(choose(field("t", unknown), &[]), Err(Denial::NotAuthorized), "{unknown}");
+            assert_eq!(choose(field("t", unknown), &[]), Err(Denial::Tenant(TenantFault::Unknown)), "{unknown}");
         }
     }
 }

@@ -175,6 +175,24 @@ impl Permissions {
         source.map_or(AclDecider::NoMatch, AclDecider::Source)
     }
 
+    /// Names the rule that has just given `verdict` on a message to `topic`, which is named without the mountpoint.
+    pub(crate) fn deciding_rule(
+        &self,
+        client: &Client,
+        asked: (Operation, &str),
+        verdict: Verdict,
+        settings: &Settings,
+    ) -> String {
+        if client.is_barred_from_unmounted(asked.1) {
+            return "Only a platform client may use the topics of tenants.".into();
+        } else if !client.zone.enable_acl {
+            return "its zone has no access control".into();
+        }
+        let (who, cache) = (client.acl_subject(), client.acl_cache.as_deref());
+        let mut rules = settings.acl_topics(asked.1).map(|it| self.rules.deciding_rule(&who, (asked.0, &it), cache));
+        rules.find(|(its, _)| *its == verdict).map_or("the rule has just been changed".into(), |(_, rule)| rule)
+    }
+
     /// Discards a client's cached verdicts if the rules have changed since they were computed.
     #[inline]
     pub(crate) fn refresh_verdicts(&self, client: &mut Client) {

@@ -69,6 +69,11 @@ impl NodeName {
         self.0.split_once('@').map_or("", |(_, host)| host)
     }
 
+    /// True if only nodes on the same machine can connect to this one.
+    pub fn is_loopback(&self) -> bool {
+        self.host() == "localhost" || self.host().parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
+    }
+
     /// The port that this node listens on if epmd is not used.
     pub fn port(&self) -> u16 {
         port_of(&self.0)

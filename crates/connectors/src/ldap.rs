@@ -78,7 +78,7 @@ impl OpenConnections for LdapConnector {
             None => (settings, "ldap://server".to_owned()),
             Some(tls) => {
                 let name = tls.server_name(&self.server.address.host)?;
-                (settings.set_config(tls.config.clone()), format!("ldaps://{}", name.to_str()))
+                (settings.set_config(tls.config()), format!("ldaps://{}", name.to_str()))
             }
         };
         let opened = LdapConnAsync::with_settings(settings, &url).await;

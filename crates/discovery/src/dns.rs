@@ -35,6 +35,10 @@ impl Dns {
         }
     }
 
+    pub fn gives_addresses(&self) -> bool {
+        self.record_type() != RecordType::SRV
+    }
+
     pub fn describe_query(&self) -> String {
         format!("DNS for the {} records of {}", self.record_type(), self.name)
     }

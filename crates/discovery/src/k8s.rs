@@ -276,9 +276,7 @@ impl ApiServer {
     }
 
     async fn get(&self, path: &str, limit: Duration) -> Result<http::Response, String> {
-        let authorities = Path::new(ACCOUNT).join("ca.crt");
-        let files = ClientTls { cacertfile: authorities.exists().then_some(authorities), ..ClientTls::default() };
-        let client = http::Client::new(&self.url, &files)?;
+        let client = http::Client::new(&self.url, &tls_files())?;
         let url = format!("{}{path}", self.url);
         let mut request = client.get(&url).timeout(limit).header("accept", "application/json");
         // Read the token for each request, because Kubernetes renews it.
@@ -375,6 +373,12 @@ fn object_name(object: &Value) -> String {
 
 fn json_array(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
+/// The CA of the API server, if the pod has one.
+pub(super) fn tls_files() -> ClientTls {
+    let authorities = Path::new(ACCOUNT).join("ca.crt");
+    ClientTls { cacertfile: authorities.exists().then_some(authorities), ..ClientTls::default() }
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ mod k8s;
 mod mcast;
 mod node;
 mod one_sided;
+mod own_name;
 mod round;
 mod seeds;
 
@@ -21,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use cluster::discovery::{Candidate, Decision, decide_join, decide_replacement};
 use cluster::{Cause, DiscoveryMode, Listing, NodeName, Outcome, RankFactors};
-use config::{Cluster, Discovery, ProtoDist};
+use config::{ClientTls, Cluster, Discovery, ProtoDist};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
@@ -37,6 +38,7 @@ use seeds::StaticSeeds;
 pub use answer::{DiscoveryAnswer, DiscoveryCandidate};
 pub use node::{Node, NodeState};
 pub use one_sided::{JoinFacts, JoinPolicy};
+pub use own_name::loopback_warning;
 
 /// Time limit for a candidate node to report which cluster it belongs to.
 const IDENTIFY_LIMIT: Duration = Duration::from_secs(1);
@@ -228,8 +230,9 @@ impl Strategy {
     }
 
     /// Returns an extra diagnostic for operators, such as nodes with a different cookie. Empty if there is none.
-    fn diagnostic_text(&mut self) -> String {
+    fn diagnostic_text(&mut self, own: &NodeName) -> String {
         match self {
+            Strategy::Dns(dns) if dns.gives_addresses() => own_name::address_warning(own).unwrap_or_default(),
             Strategy::Static(_) | Strategy::Dns(_) => String::new(),
             Strategy::Mcast(mcast) => mcast.diagnostic_text(),
             Strategy::Etcd(etcd) => etcd.diagnostic_text(),
@@ -325,6 +328,11 @@ impl<N: Node> Discoverer<N> {
         self.strategy.stop_advertising().await;
     }
 
+    fn diagnostic_text(&mut self, names: &[String]) -> String {
+        let of_strategy = Some(self.strategy.diagnostic_text(&self.own)).filter(|text| !text.is_empty());
+        Vec::from_iter(of_strategy.into_iter().chain(loopback_warning(&self.own, names))).join("; ")
+    }
+
     /// Runs a round and returns the pause until the next one.
     async fn run_round(&mut self) -> Duration {
         let Some(here) = self.node.state().await else { return RETRY_PAUSE };
@@ -378,7 +386,7 @@ impl<N: Node> Discoverer<N> {
             &decision,
             self.strategy.describe_query(),
             error,
-            self.strategy.diagnostic_text(),
+            self.diagnostic_text(&names),
         );
         let unjoined = if matches!(decision, Decision::Join(_)) { &[] } else { &unjoined[..] };
         unjoined.iter().for_each(|it| round.set_join_outcome(&it.candidate.name, CandidateOutcome::NeedsCommand));
@@ -403,7 +411,7 @@ impl<N: Node> Discoverer<N> {
             round.set_join_outcome(&target, outcome);
         }
         self.strategy.finish_round().await;
-        round.set_remark(self.strategy.diagnostic_text(), &self.own);
+        round.set_remark(self.diagnostic_text(&names), &self.own);
         self.log_round(&round);
         self.warn_if_alone(&round);
         self.handle
@@ -546,4 +554,13 @@ async fn query_candidate_cluster(node: &impl Node, name: NodeName) -> CandidateR
 /// Returns a random time, so that nodes that were started together do not start every round together.
 fn jitter() -> Duration {
     JITTER_MAX.mul_f64(f64::from(u16::from_ne_bytes(platform::random::bytes())) / f64::from(u16::MAX))
+}
+
+/// Returns the files that a strategy reads for TLS with its server.
+pub fn tls_files(discovery: &Discovery) -> ClientTls {
+    match discovery {
+        Discovery::Etcd(etcd) => etcd.ssl.clone(),
+        Discovery::K8s(_) => k8s::tls_files(),
+        _ => ClientTls::default(),
+    }
 }

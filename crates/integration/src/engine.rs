@@ -302,7 +302,9 @@ impl Engine {
             };
             let resource = before.remove(&new.id).filter(|old| is_same(&old.definition)).unwrap_or_else(|| {
                 changed.insert(new.id.clone());
-                RunningResource::start(new.clone(), &self.environment(), &self.delivery, self.node.alarms().clone())
+                let mut environment = self.environment();
+                environment.resource = new.id.clone();
+                RunningResource::start(new.clone(), &environment, &self.delivery, self.node.alarms().clone())
             });
             resource.start_or_stop_source(self.node.settings().modules.plugins.is_on(PLUGIN).then_some(&self.sources));
             running.resources.insert(new.id, resource);
@@ -378,8 +380,11 @@ impl Engine {
     }
 
     fn resources_ready_to_reopen(&self) -> Vec<String> {
-        let is_repaired =
-            |it: &&RunningResource| !it.is_open && resource::open(&it.definition, &self.environment()).is_ok();
+        let outdated = net::tls::in_use::take_outdated();
+        let is_repaired = |it: &&RunningResource| {
+            (!it.is_open || outdated.contains(&crate::environment::tls_user(&it.definition.id)))
+                && resource::open(&it.definition, &self.environment()).is_ok()
+        };
         self.running.lock().resources.values().filter(is_repaired).map(|it| it.definition.id.clone()).collect()
     }
 }

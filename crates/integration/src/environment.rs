@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use config::BackEndTls;
+use net::tls::in_use::UPLOADS;
 use serde_json::Value;
 
 use crate::form::{Field, FieldKind, Params};
@@ -59,6 +60,11 @@ pub fn verifies_server(config: &Params) -> Option<bool> {
     has_tls.then(|| config.scalar(VERIFY.name).is_empty() || config.flag(VERIFY.name))
 }
 
+/// The name of a resource in the list of certificates. An id that was generated has the prefix already.
+pub(crate) fn tls_user(id: &str) -> String {
+    format!("resource:{}", id.strip_prefix("resource:").unwrap_or(id))
+}
+
 /// The node information that is passed to a resource or an action while it is opened. Uploaded files are deleted from disk
 /// when this value is dropped, so a sink must read them immediately.
 pub struct Environment {
@@ -67,16 +73,19 @@ pub struct Environment {
     pub data_dir: PathBuf,
     /// The schemas that a new rule is checked against.
     pub schemas: Arc<::schemas::Registry>,
+    /// The id of the resource that is opened to run. Empty for a check.
+    pub resource: String,
     uploads: PathBuf,
 }
 
 impl Environment {
     pub fn new(node: &str, data_dir: &std::path::Path) -> Environment {
-        let name = format!("uploads-{:016x}", u64::from_ne_bytes(platform::random::bytes()));
+        let name = format!("{UPLOADS}{:016x}", u64::from_ne_bytes(platform::random::bytes()));
         Environment {
             node: node.to_owned(),
             data_dir: data_dir.to_owned(),
             schemas: Arc::default(),
+            resource: String::new(),
             uploads: data_dir.join(name),
         }
     }
@@ -85,6 +94,7 @@ impl Environment {
     pub fn tls(&self, config: &Params) -> Result<BackEndTls, String> {
         let name = Some(config.text(SERVER_NAME.name).trim()).filter(|name| !matches!(*name, "" | "auto"));
         Ok(BackEndTls {
+            user: if self.resource.is_empty() { String::new() } else { tls_user(&self.resource) },
             cacertfile: self.file_path(config, CACERTFILE.name)?,
             certfile: self.file_path(config, CERTFILE.name)?,
             keyfile: self.file_path(config, KEYFILE.name)?,

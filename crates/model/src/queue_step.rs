@@ -31,6 +31,9 @@ pub enum QueueStepKind {
     /// The message leaves the queue of a shared group, for members in memory or in other session groups.
     Yielded,
     Dropped(DropReason),
+    /// A job of a declared queue has failed at a worker, or has become a dead letter, for this cause.
+    JobFailed(&'static str),
+    DeadLetter(&'static str),
     SessionExpired,
     /// A clean start has replaced the session.
     SessionDiscarded,

@@ -77,7 +77,7 @@ impl Endpoint {
         let port = uri.port_u16().unwrap_or(default_port);
         let mut tls = (scheme == "https").then(tls).transpose()?;
         if let Some(tls) = &mut tls {
-            Arc::make_mut(&mut tls.config).alpn_protocols = vec![b"h2".to_vec()];
+            tls.alpn = Some("h2");
         }
         let origin = format!("{scheme}://{host}:{port}");
         Ok(Endpoint {

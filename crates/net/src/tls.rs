@@ -17,6 +17,7 @@ pub mod expiry;
 pub(crate) mod ffi;
 pub(crate) mod fields;
 pub mod identity;
+pub mod in_use;
 pub(crate) mod inbound;
 pub mod installation;
 pub(crate) mod link;

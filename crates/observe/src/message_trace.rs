@@ -1,7 +1,7 @@
 //! Message traces (ADR 0016). Each shard has a [`MessageTracer`] that turns the events of messages into steps. A thread collects
 //! the steps, so that no shard waits.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::Hasher;
 use std::io;
 use std::sync::Arc;
@@ -9,8 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use broker::access::{AclSubject, Operation};
-use broker::{DropReason, Event, EventKind, NextHop, Profile, QueueStep, QueueStepKind, Selector, SelectorScope};
+use broker::access::Verdict;
+use broker::streams::declaration::{Kind, split_id};
+use broker::{DropReason, Event, EventKind, NextHop, QueueStep, QueueStepKind, Selector, SelectorScope};
 use mqtt::packet::AckKind;
 use mqtt::{Epoch, MessageRef};
 use node::Observer;
@@ -146,16 +147,14 @@ impl CollectedMessages {
     }
 }
 
-/// Names the ACL rule that decides about an operation of a client on a topic.
-pub type DecidingRule = Arc<dyn Fn(&AclSubject<'_>, Operation, &str) -> String + Send + Sync>;
-
 /// The observer that reports the steps of traced messages in one shard.
 #[derive(Clone)]
 pub struct MessageTracer {
     scope: SelectorScope,
     /// The time at which the trace ends, in milliseconds since 1970.
     until: u64,
-    rule: DecidingRule,
+    /// The steps of the ACL, until their messages are published. A message is known by its time, as a review may change it.
+    verdicts: VecDeque<(Epoch, ReportedStep)>,
     reports: SyncSender<StepReport>,
     lost: Arc<AtomicU64>,
     /// The id of the message that was traced last, and the number of steps reported for it.
@@ -166,6 +165,7 @@ impl Observer for MessageTracer {
     fn selector(&self) -> Selector {
         use EventKind::*;
         let kinds = [
+            Judged,
             Published,
             RuleRan,
             Delayed,
@@ -189,6 +189,9 @@ impl Observer for MessageTracer {
         let Some(message) = event.client_and_message().1.filter(|_| now_us() / 1_000 < self.until) else {
             return;
         };
+        if let Event::Judged { verdict, rule, .. } = *event {
+            return self.keep_verdict(message, verdict, rule);
+        }
         let id = message_trace_id(message);
         // The replicas limit their own steps, and one shard reports those of all session groups.
         let is_counted = event.kind() != EventKind::QueueStep;
@@ -222,43 +225,61 @@ impl Observer for MessageTracer {
 
 impl MessageTracer {
     /// Begins to collect steps. The thread ends when the last copy of the tracer is dropped.
-    pub fn start(
-        scope: SelectorScope,
-        until: u64,
-        rule: DecidingRule,
-    ) -> io::Result<(MessageTracer, Arc<MessageTrace>)> {
+    pub fn start(scope: SelectorScope, until: u64) -> io::Result<(MessageTracer, Arc<MessageTrace>)> {
         let (reports, waiting) = sync_channel(WAITING_MAX);
         let trace = Arc::new(MessageTrace::default());
         let collecting = trace.clone();
         std::thread::Builder::new()
             .name("message-trace".to_owned())
             .spawn(move || collecting.collect_step_reports(&waiting))?;
-        Ok((MessageTracer { scope, until, rule, reports, lost: trace.lost.clone(), current: (0, 0) }, trace))
+        let (verdicts, lost) = (VecDeque::new(), trace.lost.clone());
+        Ok((MessageTracer { scope, until, verdicts, reports, lost, current: (0, 0) }, trace))
+    }
+
+    fn keep_verdict(&mut self, message: &MessageRef<'_>, verdict: Verdict, rule: &str) {
+        if self.verdicts.len() == MESSAGES_MAX {
+            self.verdicts.pop_front();
+        }
+        let word = if verdict == Verdict::Allow { "allowed" } else { "denied" };
+        let step = new_step(word, publisher_client_id(message), format!("{word}: {}", truncate_text(rule)));
+        self.verdicts.push_back((message.created, step));
+    }
+
+    fn take_verdict(&mut self, message: &MessageRef<'_>) -> Option<ReportedStep> {
+        let is_own = |(created, step): &(Epoch, ReportedStep)| {
+            *created == message.created && step.client.as_deref() == publisher_client_id(message)
+        };
+        let (_, step) = self.verdicts.remove(self.verdicts.iter().rposition(is_own)?)?;
+        Some(ReportedStep { at: now_us(), ..step })
     }
 
     /// The trace steps for an event. The first event of a message also names its publisher, and the ACL rule that decided.
-    fn steps_for_event(&self, event: &Event<'_>, message: &MessageRef<'_>) -> Vec<ReportedStep> {
-        let publisher = publisher_client_id(message);
-        let received =
-            || new_step("received", publisher, format!("{} has published it", publisher.unwrap_or("this node")));
-        let verdict = |word, client: Profile<'_>| {
-            let operation = Operation::Publish { qos: message.qos, retain: message.retain };
-            let rule = |who| format!("{word}: {}", (self.rule)(&who, operation, message.topic));
-            new_step(word, publisher, client.acl_subject().map_or("its zone has no access control".to_owned(), rule))
-        };
-        let mut steps = match *event {
-            Event::Published { client: Some(client), .. } => vec![received(), verdict("allowed", client)],
-            Event::Dropped { client: Some(client), reason: DropReason::NotAuthorized, .. } => {
-                return vec![received(), verdict("denied", client)];
-            }
-            Event::Published { .. }
-            | Event::Delayed { .. }
-            | Event::Dropped { reason: DropReason::MemoryShort | DropReason::Quota, .. } => vec![received()],
-            _ => Vec::new(),
-        };
-        steps.extend(describe_event(event));
+    fn steps_for_event(&mut self, event: &Event<'_>, message: &MessageRef<'_>) -> Vec<ReportedStep> {
+        use DropReason::{MemoryShort, NotAuthorized, Quota};
+        let mut steps = Vec::new();
+        if let Event::Published { .. }
+        | Event::Delayed { .. }
+        | Event::Dropped { reason: NotAuthorized | MemoryShort | Quota, .. } = event
+        {
+            let publisher = publisher_client_id(message);
+            steps.push(new_step(
+                "received",
+                publisher,
+                format!("{} has published it", publisher.unwrap_or("this node")),
+            ));
+            steps.extend(self.take_verdict(message));
+        }
+        steps.extend(describe_event(event).map(name_for_people));
         steps
     }
+}
+
+/// Replaces the id of an internal session, such as that of a stream. Each is U+0000 and then words for people.
+fn name_for_people(step: ReportedStep) -> ReportedStep {
+    if !step.client.as_ref().is_some_and(|id| id.starts_with('\0')) {
+        return step;
+    }
+    ReportedStep { client: None, text: step.text.replace('\0', "the "), ..step }
 }
 
 fn describe_event(event: &Event<'_>) -> Option<ReportedStep> {
@@ -290,7 +311,7 @@ fn describe_event(event: &Event<'_>) -> Option<ReportedStep> {
             new_step("delivered", client, format!("it was sent{again} to {name} with QoS {}", sent.qos))
         }
         Event::Acknowledged { ack, .. } if ack.reason.is_error() => {
-            new_step("acknowledged", client, format!("{name} has refused it: {}", ack.reason.name()))
+            new_step("failed", client, format!("{name} has refused it: {}", ack.reason.name()))
         }
         Event::Acknowledged { ack, .. } => {
             let packet = if ack.kind == AckKind::Puback { "PUBACK" } else { "PUBREC" };
@@ -316,6 +337,14 @@ fn describe_queue_step(step: &QueueStep, message: &MessageRef<'_>) -> Option<Rep
         (QueueStepKind::Relayed(to), _) => new_step("relayed", None, format!("it is relayed to session group {to}")),
         (QueueStepKind::Refused(reason), _) => {
             new_step("dropped", None, format!("the replicated sessions refuse it: {}", refusal_text(reason)?))
+        }
+        (QueueStepKind::Queued | QueueStepKind::QueuedForAbsent, _) if name.starts_with('\0') => {
+            let word = if matches!(split_id(name), Some((Kind::Stream, _))) { "stored" } else { "queued" };
+            new_step(word, client, format!("it is stored in {name}"))
+        }
+        (QueueStepKind::JobFailed(cause), _) => new_step("failed", client, format!("it has failed at {name}: {cause}")),
+        (QueueStepKind::DeadLetter(cause), _) => {
+            new_step("dead_letter", client, format!("it is a dead letter of {name}: {cause}"))
         }
         (QueueStepKind::Queued, Some(group)) => queued(format!("it is queued for {name} as a member of {group}")),
         (QueueStepKind::Queued, _) if client.is_none() => queued(format!("it waits for a member of {name}")),
@@ -438,7 +467,7 @@ mod tests {
     }
 
     fn start(scope: SelectorScope, until: u64) -> (MessageTracer, Arc<MessageTrace>) {
-        MessageTracer::start(scope, until, Arc::new(|_, _, _| "a rule".into())).unwrap()
+        MessageTracer::start(scope, until).unwrap()
     }
 
     /// Waits until so many steps are collected. Returns their words by message, the latest message first.
@@ -468,6 +497,41 @@ mod tests {
         report(&mut tracer, delivered(&profile("c"), &message("b", "p", 1)));
         report(&mut tracer, Event::Queued { client: client("d"), message: &message("b", "c", 1) });
         assert_eq!(collected(&by_client, 2), [["queued"], ["delivered"]]);
+    }
+
+    #[test]
+    fn a_verdict_goes_with_its_own_message_also_if_others_overtake_it() {
+        let (mut tracer, trace) = start(SelectorScope::Topics(vec!["#".into()]), u64::MAX);
+        for (message, rule) in [(&message("slow", "p", 1), "first"), (&message("fast", "q", 1), "second")] {
+            report(&mut tracer, Event::Judged { message, verdict: Verdict::Allow, rule });
+        }
+        for message in [message("will", "p", 2), message("fast", "q", 1), message("revised", "p", 1)] {
+            report(&mut tracer, published(&message));
+        }
+        collected(&trace, 5);
+        let last = Vec::from_iter(trace.messages().into_iter().filter_map(|mut it| Some(it.steps.pop()?.text)));
+        assert_eq!(last, ["allowed: first", "allowed: second", "p has published it"]);
+    }
+
+    #[test]
+    fn each_internal_session_has_a_name_for_people() {
+        let (stream, queue) = (Kind::Stream.id("m"), Kind::Queue.id("q"));
+        for (id, kind, word, text) in [
+            (&*stream, QueueStepKind::QueuedForAbsent, "stored", "it is stored in the stream m"),
+            (&queue, QueueStepKind::DeadLetter("why"), "dead_letter", "it is a dead letter of the queue q: why"),
+            ("\0relay to group 2", QueueStepKind::Queued, "queued", "it is stored in the relay to group 2"),
+            (
+                "\0buffer b",
+                QueueStepKind::SessionEnded,
+                "dropped",
+                "the buffer b does not get it: its session has ended",
+            ),
+        ] {
+            let event =
+                Event::QueueStep { message: &message("t", "p", 1), step: &QueueStep::new(kind, Some(id), None) };
+            let step = describe_event(&event).map(name_for_people).unwrap();
+            assert_eq!((step.word, &*step.text, step.client), (word, text, None));
+        }
     }
 
     #[test]

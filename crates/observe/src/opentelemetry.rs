@@ -183,7 +183,8 @@ fn spans_for_message(message: &TracedMessage, steps: &[TracedStep], is_first: bo
     let span_id = if is_root { root.to_owned() } else { random_span_id() };
     let span = |id: &str, parent: &str, name: String, kind: u8, steps: &[&TracedStep]| {
         let event = |step: &&TracedStep| json!({"timeUnixNano": step_time_nanos(step), "name": step.step, "attributes": [attribute("text", step.text.as_str())]});
-        let fault = steps.iter().find(|step| ["denied", "dropped", "expired"].contains(&&*step.step));
+        let fault =
+            steps.iter().find(|step| ["denied", "dropped", "expired", "failed", "dead_letter"].contains(&&*step.step));
         json!({
             "traceId": message.id, "spanId": id, "parentSpanId": parent, "name": name, "kind": kind,
             "startTimeUnixNano": steps.first().map(|step| step_time_nanos(step)),

@@ -23,7 +23,7 @@ pub struct TracedStep {
     pub at: f64,
     pub node: String,
     /// `received`, `allowed`, `denied`, `matched`, `forwarded`, `committed`, `queued`, `delivered`, `acknowledged`, `dropped`,
-    /// `expired`, `relayed`, `retained`, `rule`, `written`, `retried`, `no_subscribers` or `omitted`.
+    /// `expired`, `relayed`, `retained`, `stored`, `failed`, `dead_letter`, `rule`, `written`, `retried`, `no_subscribers` or `omitted`.
     pub step: String,
     pub client: Option<String>,
     /// The shared group, if the step is about one of replicated sessions.

@@ -179,6 +179,22 @@ fn archives_are_listed_fetched_and_deleted_through_any_node_and_keys_get_no_acco
 }
 
 #[test]
+fn an_export_with_a_large_cluster_hocon_is_imported() {
+    let zones: String =
+        (0..1_200).map(|n| format!("zones.a_zone_with_a_rather_long_name_{n}.mqtt.max_inflight = 7\n")).collect();
+    let mut old = installation::new();
+    fs::create_dir_all(old.root.join("data/configs")).unwrap();
+    fs::write(old.root.join("data/configs/cluster.hocon"), zones).unwrap();
+    let admin = Api::admin(old.start());
+    let name = admin.post("/api/v4/data/export", json!({})).expect(200)["data"]["filename"].take();
+    let export = admin.get(&format!("/api/v4/data/file/{}", name.as_str().unwrap())).expect(200);
+    let mut new = installation::new();
+    let imported = Api::admin(new.start()).post("/api/v4/data/import", export).expect(200);
+    assert!(imported["data"]["imported"]["settings"].as_u64() >= Some(1_200), "{imported}");
+    new.ctl(&["conf", "set", "retainer.max_retained_messages=9"]).ok();
+}
+
+#[test]
 fn exports_of_a_migrated_node_restore_it_whole_on_an_empty_one() {
     let mut old = node_at_recording();
     tar(&old.root, &["xzf", installation::path("data-volume.tar.gz").to_str().unwrap(), "--no-same-owner"]);

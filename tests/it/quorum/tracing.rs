@@ -296,3 +296,16 @@ fn a_trace_shows_the_messages_that_end_with_a_clean_session() {
     has_way(node, "t/1", &["it was sent to taker with QoS 2", end]);
     has_way(node, "t/2", &["it waits until taker can take it", end]);
 }
+
+#[test]
+fn a_stream_is_named_as_a_stream_and_its_list_takes_both_names_of_the_limit() {
+    let node = &quorum(1)[0];
+    node.ctl(&["streams", "create", "meters", "m/#"]).ok();
+    start_trace(node, "topic", "m/#");
+    ["m/1", "m/2"].iter().for_each(|topic| node.client("giver").publish(topic, "x", 1));
+    has_way(node, "m/2", &["committed", "it is stored in the stream meters"]);
+    for (query, count) in [("limit=1", 1), ("_limit=1", 1), ("_limit=5", 2)] {
+        let page = rest(node, &format!("GET /streams/meters/messages?{query}"), Value::Null);
+        assert_eq!(page["messages"].as_array().unwrap().len(), count, "{query}");
+    }
+}

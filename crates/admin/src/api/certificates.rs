@@ -1,8 +1,9 @@
-//! The TLS certificates that a node presents to clients, operators and other nodes.
+//! The TLS certificates that a node presents to clients, operators, nodes and other servers.
 
 use std::sync::Arc;
 
 use management::Admin;
+use net::tls::in_use::{self, Loaded};
 use net::tls::installation::Certificate;
 use observe::alarms::certificates::TlsState;
 
@@ -21,11 +22,21 @@ async fn certificates(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::data(&query::ask_one(admin, request.single_node_scope(), ListCertificates).await?)
 }
 
-/// The certificates of this node: those of its listeners, of its HTTP ports, and for connections between nodes.
+/// The certificates of this node: those of its listeners, of its HTTP ports, for connections between nodes, and of its own clients.
 fn local_certificates(admin: &Admin) -> Vec<Certificate> {
     let mut all = admin.node.listeners().certificates();
     all.extend(admin.http_ports.certificates());
     all.extend(admin.node.cluster_certificate());
+    all.extend(of_outgoing_connections(admin).certificates);
+    all
+}
+
+fn of_outgoing_connections(admin: &Admin) -> Loaded {
+    let (mut all, settings) = (in_use::loaded(), admin.node.settings());
+    // These two keep no client, and read their files for each request.
+    all.read("sso", None, settings.management.sso.cacertfile.as_deref().filter(|_| settings.management.sso.is_enabled));
+    let files = discovery::tls_files(&settings.cluster.discovery);
+    all.read("cluster.discovery", files.certfile.as_deref(), files.cacertfile.as_deref());
     all
 }
 
@@ -34,11 +45,12 @@ pub async fn watch_expiry(admin: Arc<Admin>) {
     let (node, ports) = (&admin.node, &admin.http_ports);
     let look = || {
         let (of_listeners, missing_lists) = node.listeners().expiries_and_missing_lists();
-        let expiries = [of_listeners, ports.expiries(), node.cluster_expiries()].concat();
+        let outgoing = of_outgoing_connections(&admin);
+        let expiries = [of_listeners, ports.expiries(), node.cluster_expiries(), outgoing.expiries].concat();
         TlsState {
             expiries,
             missing_lists,
-            reload_faults: [node.listeners().reload_faults(), ports.reload_faults()].concat(),
+            reload_faults: [node.listeners().reload_faults(), ports.reload_faults(), outgoing.reload_faults].concat(),
         }
     };
     observe::alarms::certificates::watch(node.alarms(), look).await;

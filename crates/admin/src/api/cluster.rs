@@ -181,8 +181,12 @@ async fn status(admin: &Admin, request: Request) -> Result<Answer> {
 async fn join(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, body) = (&admin.node, request.body::<TargetBody>()?);
     let target = body.full_name(node.name())?;
+    let own = NodeName::parse(node.name()).ok();
+    let warning =
+        |others: &[String]| Vec::from_iter(own.as_ref().and_then(|it| discovery::loopback_warning(it, others)));
     if body.dry_run {
-        return Answer::data(&plan_join(admin, target).await?);
+        let warnings = warning(&[target.to_string()]);
+        return Ok(Answer::data(&plan_join(admin, target).await?)?.with_warnings(&warnings));
     }
     // A join that is going to fail moves no data.
     if node.has_peers() && matches!(plan_join(admin, target.clone()).await, Ok(JoinAnswer::Plan(_))) {
@@ -198,7 +202,10 @@ async fn join(admin: &Admin, request: Request) -> Result<Answer> {
     let change = change_membership(node, target, Command::Join).await?.with_losses(losses);
     management::rule_engine::rollout::admit_clients_after_join(admin).await;
     node.wait_for_replica().await;
-    Answer::data(&change.with_dropped_records(admin).await)
+    let status = node.cluster_status().await;
+    let warnings = warning(&[status.running_nodes, status.stopped_nodes].concat());
+    warnings.iter().for_each(|text| tracing::warn!("{text}"));
+    Ok(Answer::data(&change.with_dropped_records(admin).await)?.with_warnings(&warnings))
 }
 
 async fn join_progress(admin: &Admin, _: Request) -> Result<Answer> {

@@ -5,10 +5,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use auth::expression::{self, ClientFacts};
-use auth::{AclRequest, ClientProfile, DecisionSource, DecisionStep, LoginRequest};
+use auth::{AclRequest, ClientProfile, DecisionSource, DecisionStep, ExplainedLogin, LoginRequest, TenantFault};
 use broker::access::{Attributes, Grant, Operation, Verdict, is_checked_at_subscribe};
 use broker::streams::catalog::Catalog;
-use broker::{ConnInfo, Pressure};
+use broker::{ConnInfo, LoginCondition, Pressure};
 use config::Zone;
 use management::Admin;
 use mqtt::packet::Connect;
@@ -19,13 +19,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use streaming::records::declarations;
 
-use super::clients::ListClients;
+use super::clients::{Client, ListClients};
 use crate::rest::{
     Answer, Code, Endpoint, Page, Refusal, Request, Result, Scope, endpoint_table, paging, query, query_table,
 };
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/explain" explain, "Explains whether a client may connect, publish, subscribe or receive, with the rule that decides. Query: action (connect, publish, subscribe, receive), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing. Without one, a denial is `unknown` unless there is a username or anonymous=true." -> Explanation where ["action", "clientid", "username", "anonymous", "ip_address", "zone", "topic", "qos", "retain"];
+    GET "/api/v4/explain" explain, "Explains whether a client may connect, publish, subscribe or receive, with the rule that decides. Query: action (connect, publish, subscribe, receive), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing. Without one, the result is `unknown` unless there is a username or anonymous=true." -> Explanation where ["action", "clientid", "username", "anonymous", "ip_address", "zone", "topic", "qos", "retain"];
 };
 
 query_table! {
@@ -59,7 +59,7 @@ pub enum AttemptedAction {
 /// `GET /explain`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Explanation {
-    /// `allow`, `deny`, or `unknown` if the denial may only come from a user name that is not known.
+    /// `allow`, `deny`, or `unknown` if it depends on a user name or a login that is not known.
     pub result: String,
     /// The client that was judged.
     pub client: JudgedClient,
@@ -125,38 +125,72 @@ impl ClientAttempt {
 
 /// Explains the decision of the node that has the client's session. Without a session, this node decides.
 async fn explain(admin: &Admin, request: Request) -> Result<Answer> {
-    let (mut attempt, mut scope) = (ClientAttempt::from_request(&request)?, Scope::ThisNode);
-    if let Some(owner) = built_in_user(&admin.node, &attempt).and_then(|user| user.tenant) {
+    let (mut attempt, node) = (ClientAttempt::from_request(&request)?, &admin.node);
+    let mut session = find_session(admin, &attempt).await?;
+    if (attempt.username.is_some() || session.is_none())
+        && let Some(grant) = explain_login(node, &attempt, &find_zone(node, attempt.zone.as_deref())).grant
+        && let Some(owner) = &grant.tenant
+    {
         let id = attempt.clientid.unwrap_or_else(|| broker::assigned_client_id(0));
-        attempt.clientid = Some(if tenant::is_reserved(&id) { id } else { tenant::qualify(&owner, &id) });
+        attempt.clientid = Some(if tenant::is_reserved(&id) { id } else { tenant::qualify(owner, &id) });
+        session = find_session(admin, &attempt).await?;
     }
-    if let Some(id) = &attempt.clientid {
-        let query = |part| ListClients(Some(id.clone()), None, part);
-        let mut found = paging::collect_page(admin, Scope::Cluster, Page { page: 1, limit: 1 }, query).await?;
-        if let Some(client) = found.items.pop() {
-            attempt.username = attempt.username.or(client.username);
-            attempt.ip_address = attempt.ip_address.or(client.ip_address.parse().ok());
-            attempt.zone = attempt.zone.or(Some(client.zone));
-            scope = Scope::Node(client.node);
-        }
+    let is_connect = attempt.action == AttemptedAction::Connect;
+    let limit = tenant_limit(node, &attempt, session.as_ref()).filter(|_| is_connect);
+    let mut scope = Scope::ThisNode;
+    if let Some(client) = session {
+        attempt.username = attempt.username.or(client.username);
+        attempt.ip_address = attempt.ip_address.or(client.ip_address.parse().ok());
+        attempt.zone = attempt.zone.or(Some(client.zone));
+        scope = Scope::Node(client.node);
     }
     let client = JudgedClient {
         clientid: attempt.clientid.clone(),
         username: attempt.username.clone(),
         ip_address: attempt.ip_address.map(|it| it.to_string()),
-        zone: attempt.zone.clone().unwrap_or_else(|| find_zone(&admin.node, None).name.clone()),
+        zone: attempt.zone.clone().unwrap_or_else(|| find_zone(node, None).name.clone()),
         has_session: scope != Scope::ThisNode,
     };
     let is_anonymous = matches!(request.query("anonymous"), Some("true" | "1"));
     let lacks_name = client.clientid.is_some() && !client.has_session && client.username.is_none() && !is_anonymous;
     let mut explained = Explanation { client, ..query::ask_one(admin, scope, Explain(attempt)).await? };
-    let holds_for_all =
-        |step: &StepJson| ["ban", "node"].contains(&&*step.source) || step.text.starts_with("The topic is invalid");
-    if lacks_name && explained.result == "deny" && !explained.steps.last().is_some_and(holds_for_all) {
+    if let Some(text) = limit.filter(|_| explained.result == "allow") {
+        explained.steps.push(step_json(&deny_step(DecisionSource::Node, text)));
+        (explained.result, explained.reason) = ("deny".to_owned(), text.to_owned());
+    }
+    if lacks_name && !holds_for_all(&explained, is_connect) {
         explained.result = "unknown".to_owned();
         explained.reason = "No node has a session of this client id, so its user name is not known. These steps hold only without one.".to_owned();
     }
     Answer::data(&explained)
+}
+
+async fn find_session(admin: &Admin, attempt: &ClientAttempt) -> Result<Option<Client>> {
+    let Some(id) = &attempt.clientid else { return Ok(None) };
+    let query = |part| ListClients(Some(id.clone()), None, part);
+    Ok(paging::collect_page(admin, Scope::Cluster, Page { page: 1, limit: 1 }, query).await?.items.pop())
+}
+
+/// Names the limit of its tenant that refuses the login of a client.
+fn tenant_limit(node: &Node, attempt: &ClientAttempt, session: Option<&Client>) -> Option<&'static str> {
+    match node.login_condition(tenant::of(attempt.clientid.as_deref()?)?)? {
+        LoginCondition::IsConnected if !session.is_some_and(|it| it.connected) => {
+            Some("Its tenant has reached max_connections.")
+        }
+        LoginCondition::HasSession if session.is_none() => {
+            Some("Its tenant has reached max_sessions, or may store no more.")
+        }
+        _ => None,
+    }
+}
+
+/// True if no user name or login of the client could change the result.
+fn holds_for_all(explained: &Explanation, is_connect: bool) -> bool {
+    explained.steps.last().is_some_and(|step| match &*step.source {
+        "ban" | "node" => step.result == "deny",
+        "zone" => !is_connect && step.result != "ignore",
+        _ => step.text == TenantFault::Inactive.text(),
+    })
 }
 
 /// Explains the decision of this node, whose `acl.conf` may differ from those of others.
@@ -168,44 +202,70 @@ async fn explain_on_this_node(node: &Node, attempt: &ClientAttempt) -> Explanati
         AttemptedAction::Subscribe => explain_subscribe(node, attempt, &zone).await,
         AttemptedAction::Receive => explain_receive(node, attempt, &zone).await,
     };
-    steps.splice(..0, tenant_step(node, attempt).await);
+    steps.splice(..0, tenant_step(node, attempt, &zone).await);
     // The first step that denies the attempt is decisive.
     let refusal = steps.iter().position(|step| step.verdict == Some(Verdict::Deny));
     let decisive = refusal.or_else(|| steps.iter().rposition(|step| step.verdict.is_some()));
-    let json = |step: &DecisionStep| StepJson {
-        source: step.source.as_str().to_owned(),
-        result: match step.verdict {
-            Some(Verdict::Allow) => "allow",
-            Some(Verdict::Deny) => "deny",
-            None => "ignore",
-        }
-        .to_owned(),
-        text: step.text.clone(),
-    };
-    Explanation {
+    let mut explained = Explanation {
         result: if refusal.is_some() { "deny" } else { "allow" }.to_owned(),
         client: JudgedClient::default(),
         reason: decisive.map_or_else(String::new, |at| steps[at].text.clone()),
-        steps: steps.iter().take(refusal.map_or(steps.len(), |at| at + 1)).map(json).collect(),
+        steps: steps.iter().take(refusal.map_or(steps.len(), |at| at + 1)).map(step_json).collect(),
+    };
+    if attempt.action != AttemptedAction::Connect
+        && !holds_for_all(&explained, false)
+        && let Some(name) = login_of(node, attempt, &zone).await.open_back_end
+    {
+        explained.result = "unknown".to_owned();
+        explained.reason = format!(
+            "It is not connected, and its login by {name} may give it other rights. These steps hold only without those."
+        );
     }
+    explained
 }
 
-fn built_in_user(node: &Node, attempt: &ClientAttempt) -> Option<auth::User> {
-    node.access_control().lists().user(auth::Kind::Username, attempt.username.as_deref()?)
+fn step_json(step: &DecisionStep) -> StepJson {
+    let result = match step.verdict {
+        Some(Verdict::Allow) => "allow",
+        Some(Verdict::Deny) => "deny",
+        None => "ignore",
+    };
+    StepJson { source: step.source.as_str().to_owned(), result: result.to_owned(), text: step.text.clone() }
+}
+
+/// What a client has got from its login.
+#[derive(Default)]
+struct Login {
+    grant: Option<Arc<Grant>>,
+    profile: Option<Arc<ClientProfile>>,
+    /// The back end whose answer is missing for that.
+    open_back_end: Option<&'static str>,
+}
+
+/// Returns the login of a connected client, or else the one that it would get.
+async fn login_of(node: &Node, attempt: &ClientAttempt, zone: &Zone) -> Login {
+    let id = attempt.clientid.as_deref().unwrap_or_default();
+    let is_connected = node.client_details([id.into()].into()).await.pop().map(|(info, ..)| info.connected);
+    let (grant, profile) = node.client_login(id).await;
+    let next = explain_login(node, attempt, zone);
+    let has_user = next.back_end.is_none()
+        && next.steps.last().is_some_and(|it| it.source == DecisionSource::User && it.verdict == Some(Verdict::Allow));
+    match is_connected {
+        Some(false) | None if has_user => Login { grant: next.grant, ..Login::default() },
+        Some(_) => Login { grant, profile, open_back_end: None },
+        None => Login { open_back_end: next.back_end, ..Login::default() },
+    }
 }
 
 /// Returns the refusal that comes before the ACL: the client's tenant is not active, or the topic belongs to a tenant.
-async fn tenant_step(node: &Node, attempt: &ClientAttempt) -> Option<DecisionStep> {
+async fn tenant_step(node: &Node, attempt: &ClientAttempt, zone: &Zone) -> Option<DecisionStep> {
     let id = attempt.clientid.as_deref().unwrap_or_default();
     if let Some(owner) = tenant::of(id) {
         let is_active = node.access_control().lists().is_active_tenant(owner);
-        return (!is_active).then(|| deny_step(DecisionSource::Login, "Its tenant is suspended or does not exist."));
+        return (!is_active).then(|| deny_step(DecisionSource::Login, TenantFault::Inactive.text()));
     }
     tenant::reserved_target(&attempt.topic)?;
-    let is_platform = match node.client_login(id).await {
-        (Some(grant), _) => grant.is_platform,
-        (None, _) => built_in_user(node, attempt).is_some_and(|user| user.is_platform),
-    };
+    let is_platform = login_of(node, attempt, zone).await.grant.is_some_and(|grant| grant.is_platform);
     (!is_platform).then(|| deny_step(DecisionSource::Login, "Only a platform client may use the topics of tenants."))
 }
 
@@ -218,9 +278,7 @@ fn find_zone(node: &Node, name: Option<&str>) -> Arc<Zone> {
 
 fn explain_connect(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Vec<DecisionStep> {
     let username = attempt.username.as_deref();
-    let named = if zone.use_username_as_clientid { username } else { None };
-    let client_id = named.or(attempt.clientid.as_deref()).map(str::to_owned);
-    let client_id = client_id.unwrap_or_else(|| broker::assigned_client_id(0));
+    let client_id = effective_client_id(attempt, zone);
     let mut steps = Vec::new();
     if node.is_joining() {
         steps.push(deny_step(DecisionSource::Node, "The node has not finished joining its cluster."));
@@ -232,35 +290,11 @@ fn explain_connect(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Ve
     if node.memory_pressure() >= Pressure::Admission {
         steps.push(deny_step(DecisionSource::Node, "The node is short of memory, and takes no new clients."));
     }
-    let mut listeners = node.listeners().all_with_status().map(|(listener, _)| listener);
-    let listener = listeners.find(|listener| listener.zone.name == zone.name);
     if zone.needs_username && username.is_none() {
         steps
             .push(deny_step(DecisionSource::Zone, "enable_authn of the listener refuses clients without a user name."));
     }
-    let request = LoginRequest {
-        client_id: &client_id,
-        username,
-        password: None,
-        peer: address(attempt),
-        is_local: address(attempt).ip().to_canonical().is_loopback(),
-        listener_port: 0,
-        gateway: None,
-        common_name: None,
-        subject: None,
-        mountpoint: zone.mountpoint.as_deref(),
-        is_known: false,
-        needs_is_verified: false,
-        certificate_username: None,
-        certificate_client_id: None,
-        tenant_field: None,
-        listener: listener.as_ref().map_or("", |listener| listener.id.as_str()),
-        zone: &zone.name,
-        attributes: Attributes::NONE,
-        cert_pem: None,
-        placeholders: zone.placeholders,
-    };
-    steps.extend(node.access_control().explain_login(&request, zone));
+    steps.extend(explain_login(node, attempt, zone).steps);
     let connect = Connect {
         version: Version::V5,
         clean_start: true,
@@ -283,6 +317,39 @@ fn explain_connect(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Ve
     };
     steps.push(zone_limits_step(broker::validate_connect(&connect, &info), zone));
     steps
+}
+
+fn effective_client_id(attempt: &ClientAttempt, zone: &Zone) -> String {
+    let named = attempt.username.as_ref().filter(|_| zone.use_username_as_clientid);
+    named.or(attempt.clientid.as_ref()).cloned().unwrap_or_else(|| broker::assigned_client_id(0))
+}
+
+fn explain_login(node: &Node, attempt: &ClientAttempt, zone: &Zone) -> ExplainedLogin {
+    let mut listeners = node.listeners().all_with_status().map(|(listener, _)| listener);
+    let listener = listeners.find(|listener| listener.zone.name == zone.name);
+    let request = LoginRequest {
+        client_id: &effective_client_id(attempt, zone),
+        username: attempt.username.as_deref(),
+        password: None,
+        peer: address(attempt),
+        is_local: address(attempt).ip().to_canonical().is_loopback(),
+        listener_port: 0,
+        gateway: None,
+        common_name: None,
+        subject: None,
+        mountpoint: zone.mountpoint.as_deref(),
+        is_known: false,
+        needs_is_verified: false,
+        certificate_username: None,
+        certificate_client_id: None,
+        tenant_field: None,
+        listener: listener.as_ref().map_or("", |listener| listener.id.as_str()),
+        zone: &zone.name,
+        attributes: Attributes::NONE,
+        cert_pem: None,
+        placeholders: zone.placeholders,
+    };
+    node.access_control().explain_login(&request, zone)
 }
 
 async fn explain_publish(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Vec<DecisionStep> {
@@ -382,7 +449,7 @@ async fn acl_request(
     zone: &Arc<Zone>,
 ) -> (AclRequest, Option<Arc<Grant>>) {
     let id = attempt.clientid.clone().unwrap_or_default();
-    let (grant, connected) = node.client_login(&id).await;
+    let Login { grant, profile: connected, .. } = login_of(node, attempt, zone).await;
     let mut client = ClientProfile::new(id, attempt.username.clone(), address(attempt));
     if let Some(connected) = connected {
         client = ClientProfile {
@@ -394,10 +461,10 @@ async fn acl_request(
     }
     (client.zone, client.placeholders) = (zone.name.clone(), zone.placeholders);
     client.has_unproved_username = grant.as_ref().is_some_and(|grant| grant.has_unproved_username);
-    client.attributes = match &grant {
-        Some(grant) => grant.attributes.clone(),
-        None => derived_attributes(&client, zone),
-    };
+    let derived = derived_attributes(&client, zone);
+    client.attributes = grant.as_ref().map(|grant| grant.attributes.clone()).unwrap_or_default();
+    // A real client with too many attributes is refused at its login.
+    _ = client.attributes.fill_from(&derived);
     (AclRequest { client: client.into(), zone: zone.clone(), wanted }, grant)
 }
 

@@ -54,6 +54,7 @@ fn event_json(event: PastEvent, node: &str) -> ClientEventJson {
         PastEventKind::Connected => ("connected", String::new()),
         PastEventKind::Disconnected(cause) => ("disconnected", disconnect_reason_text(cause)),
         PastEventKind::Refused(reason) => ("refused", refusal_reason_text(reason)),
+        PastEventKind::RefusedForTenant(fault) => ("refused", fault.text().to_owned()),
     };
     ClientEventJson {
         at: event.at,

@@ -1,7 +1,6 @@
 //! Message traces: they show an operator each step of the messages of a topic or a client, on all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use integration::delivery::RecordStep;
@@ -9,7 +8,7 @@ use management::Admin;
 use management::query::{self, REPLY_BYTES_MAX};
 use management::traces::{LastMessageTrace, Wanted};
 use node::control::node_key;
-use observe::message_trace::{DecidingRule, MESSAGES_MAX, MessageTracer, ReportedMessage, ReportedStep, now_us};
+use observe::message_trace::{MESSAGES_MAX, MessageTracer, ReportedMessage, ReportedStep, now_us};
 use observe::traced_message::{TracedMessage, TracedStep};
 use platform::Clock;
 use schemars::JsonSchema;
@@ -183,9 +182,7 @@ async fn set_local_trace(admin: &Admin, wanted: Option<Wanted>) -> Result<()> {
                 (Some(topic), _) => broker::SelectorScope::Topics(vec![topic.clone()]),
                 (None, client) => broker::SelectorScope::Client(client.clone().unwrap_or_default()),
             };
-            let access = admin.node.access_control().clone();
-            let rule: DecidingRule = Arc::new(move |who, operation, topic| access.deciding_rule(who, operation, topic));
-            let (tracer, trace) = MessageTracer::start(scope, until, rule)
+            let (tracer, trace) = MessageTracer::start(scope, until)
                 .map_err(|error| Refusal::new(Code::Unknown, "failed", error.to_string()))?;
             traces.messages =
                 Some(LastMessageTrace { wanted, until, tracer: Some(admin.node.add_observer(tracer)), trace });

@@ -116,7 +116,9 @@ fn print_explanation(call: &mut CommandCall<'_>) -> Outcome {
     let origin = if *has_session { "Its session has" } else { "It has no session, and was judged with" };
     text += &escape_control_characters(&format!("{origin} {user}, {address} and the zone {zone}."));
     text += match ip_address {
-        _ if explained.result == "unknown" => " Add --username NAME, or --anonymous.\n",
+        _ if explained.result == "unknown" && username.is_none() && !call.flag("anonymous") => {
+            " Add --username NAME, or --anonymous.\n"
+        }
         None if !has_session => " So no rule for an address has applied: add --address IP for those.\n",
         _ => "\n",
     };

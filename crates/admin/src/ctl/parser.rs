@@ -48,6 +48,11 @@ pub(super) enum Mismatch {
     Options(Failure),
 }
 
+/// True for a command of the platform whose `--tenant` only tells whose client id it names.
+pub(super) fn names_client_of_tenant(row: &Command) -> bool {
+    row.words.contains("<ClientId>") && ["acl explain", "message", "trace"].iter().any(|it| row.words.starts_with(it))
+}
+
 impl Parser {
     pub fn group(&self, name: &str) -> impl Iterator<Item = &'static Command> {
         self.rows.iter().copied().filter(move |row| row.group() == name)
@@ -59,7 +64,7 @@ impl Parser {
 
     /// Returns `--tenant`, `--yes` and `--literal`, as far as a row takes them.
     pub fn shared_options(&self, row: &Command) -> impl Iterator<Item = Parameter> + use<> {
-        let takes_tenant = WITH_TENANT.split(' ').any(|group| group == row.group())
+        let takes_tenant = (WITH_TENANT.split(' ').any(|group| group == row.group()) || names_client_of_tenant(row))
             && !self.rows[..self.further].iter().any(|further| std::ptr::eq(*further, row))
             && row.options.iter().all(|own| own.name != TENANT.name);
         takes_tenant

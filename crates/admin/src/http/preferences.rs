@@ -41,6 +41,8 @@ pub async fn confirm(request: Request, next: Next) -> Response {
     let mut response = next.run(request).await;
     if let Some(value) = HeaderValue::from_str(&applied.join(", ")).ok().filter(|it| !it.is_empty()) {
         response.headers_mut().insert(APPLIED, value);
+    }
+    if is_v4 {
         response.headers_mut().append(VARY, HeaderValue::from_static("Prefer"));
     }
     response

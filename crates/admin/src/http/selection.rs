@@ -21,6 +21,13 @@ pub(super) async fn call_handler(endpoint: &Endpoint, admin: &Arc<Admin>, mut re
     if wants_dry_run && !endpoint.types.query.contains(&"dry_run") {
         return Err(management::Refusal::bad_parameter("this deletion has no dry_run. Nothing has changed"));
     }
+    // The lists with a cursor call it `limit`.
+    if let Some(limit) = request.query("_limit").map(str::to_owned)
+        && endpoint.types.query.contains(&"limit")
+        && request.query("limit").is_none()
+    {
+        request.set_query("limit", limit);
+    }
     let Some(known) = filter_names(endpoint) else { return (endpoint.handler)(admin, request).await };
     // A DELETE refuses unknown filters, so that it cannot delete too much. Caches are exempt: clearing them does no harm.
     if endpoint.method == Method::DELETE && !endpoint.path.ends_with("cache") {

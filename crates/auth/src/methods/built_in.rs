@@ -13,6 +13,9 @@ use crate::verified::VerifiedPasswords;
 
 const WRONG_PASSWORD: Answer = Answer::Deny(Denial::BadUserNameOrPassword);
 
+/// A user, and the name by which it was found.
+type FoundUser<'a> = (Kind, &'a str, User);
+
 /// The authentication method for the built-in users, which are replicated in the cluster.
 pub(crate) struct BuiltInUsers {
     lists: Arc<RwLock<Lists>>,
@@ -32,6 +35,34 @@ impl BuiltInUsers {
     pub fn named(lists: Arc<RwLock<Lists>>, verified: Arc<VerifiedPasswords>, source: &BuiltInSource) -> BuiltInUsers {
         BuiltInUsers { lists, verified, group: source.group.clone(), only: Some(Kind::of_users(source)) }
     }
+
+    fn group_for<'a>(&'a self, zone: &'a config::Zone) -> &'a str {
+        if self.only.is_some() { &self.group } else { &zone.user_group }
+    }
+
+    /// Returns the users whose password would admit a client, and whether it has a user name beside its client id.
+    fn users_of<'a>(
+        &self,
+        lists: &Lists,
+        group: &str,
+        request: &LoginRequest<'a>,
+    ) -> ([Option<FoundUser<'a>>; 2], bool) {
+        // A password that fits both names proves the user name, so that comes first.
+        let mut users =
+            [(Kind::Username, request.username), (Kind::ClientId, Some(request.client_id))].map(|(kind, name)| {
+                let name = name.filter(|_| self.only.is_none_or(|only| only == kind))?;
+                Some((kind, name, lists.user_in(group, kind, name)?))
+            });
+        // Tenants share client ids, so the password of a client id does not count for the user of another tenant.
+        if matches!(&users, [Some((.., of_name)), Some((.., of_id))] if of_id.tenant != of_name.tenant) {
+            users[1] = None;
+        }
+        // A client id that is sent as the user name too proves that name, unless a user has it.
+        let has_other_name = request
+            .username
+            .is_some_and(|name| name != request.client_id || lists.user_in(group, Kind::Username, name).is_some());
+        (users, has_other_name)
+    }
 }
 
 impl Method for BuiltInUsers {
@@ -40,29 +71,14 @@ impl Method for BuiltInUsers {
     }
 
     fn check(&self, request: &LoginRequest<'_>, zone: &config::Zone) -> CheckOutcome {
-        let group = if self.only.is_some() { &self.group } else { &zone.user_group };
-        let lists = self.lists.read();
-        let mut users =
-            [(Kind::ClientId, Some(request.client_id)), (Kind::Username, request.username)].map(|(kind, name)| {
-                let name = name.filter(|_| self.only.is_none_or(|only| only == kind))?;
-                Some((kind, name, lists.user_in(group, kind, name)?))
-            });
-        // Tenants share client ids, so the password of a client id does not count for the user of another tenant.
-        if matches!(&users, [Some((.., of_id)), Some((.., of_name))] if of_id.tenant != of_name.tenant) {
-            users[0] = None;
-        }
+        let (group, lists) = (self.group_for(zone), self.lists.read());
+        let (mut users, has_other_name) = self.users_of(&lists, group, request);
         if users.iter().all(Option::is_none) {
             return CheckOutcome::Done(Answer::Unknown);
         }
-        // A client id that is sent as the user name too proves that name, unless a user has it.
-        let has_other_name = request
-            .username
-            .is_some_and(|name| name != request.client_id || lists.user_in(group, Kind::Username, name).is_some());
         let allow = |kind, user: &User| allow(kind, user, has_other_name);
-        // A password that fits both names proves the user name.
-        users.reverse();
         let Some(password) = request.password else { return CheckOutcome::Done(WRONG_PASSWORD) };
-        let is_for_client = |user: &User| user.client_id.as_ref().is_none_or(|bound| bound == request.client_id);
+        let is_for_client = |user: &User| is_for_client(user, request);
         // A digest costs less than a hand-over to a worker, and the workers' queue would refuse a part of a large fleet.
         for found in &mut users {
             if let Some((kind, _, user)) = found.take_if(|(.., user)| is_for_client(user) && is_fast(&user.hash))
@@ -99,6 +115,20 @@ impl Method for BuiltInUsers {
         });
         CheckOutcome::Slow(work, comparison)
     }
+
+    fn check_without_password(&self, request: &LoginRequest<'_>, zone: &config::Zone) -> CheckOutcome {
+        let request = &LoginRequest { client_id: mqtt::tenant::device_name(request.client_id), ..*request };
+        let (users, has_other_name) = self.users_of(&self.lists.read(), self.group_for(zone), request);
+        CheckOutcome::Done(match users.iter().flatten().find(|(.., user)| is_for_client(user, request)) {
+            Some((kind, _, user)) => allow(*kind, user, has_other_name),
+            None if users.iter().all(Option::is_none) => Answer::Unknown,
+            None => Answer::Deny(Denial::NotAuthorized),
+        })
+    }
+}
+
+fn is_for_client(user: &User, request: &LoginRequest<'_>) -> bool {
+    user.client_id.as_ref().is_none_or(|bound| bound == request.client_id)
 }
 
 /// Returns the work for a password that is known to be wrong. The workers delay its answer like that of a slow hash.

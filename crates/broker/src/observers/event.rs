@@ -78,6 +78,8 @@ events! {
     // All events from here on are about messages.
     /// The ACL has allowed the message of a client. Its topic is rewritten, and a review may still change or refuse it.
     Publishing { client: Profile<'a>, message: &'a MessageRef<'a> }
+    /// The ACL has allowed or denied the message of a client by this rule. It comes before `Published`, `Delayed` or `Dropped`.
+    Judged { message: &'a MessageRef<'a>, verdict: Verdict, rule: &'a str }
     /// A message was accepted from a client, or from the node itself. A will has its client, unless that was lost with its node.
     /// `is_lowered`: it has QoS 0, but a gateway waits for its acknowledgement.
     Published { client: Option<Profile<'a>>, message: &'a MessageRef<'a>, is_retained: bool, is_dup: bool, is_lowered: bool }
@@ -128,6 +130,7 @@ impl<'a> Event<'a> {
                 (Some(client), None)
             }
             Self::Delayed { message }
+            | Self::Judged { message, .. }
             | Self::RuleRan { message, .. }
             | Self::Arrived { message, .. }
             | Self::Matched { message, .. }

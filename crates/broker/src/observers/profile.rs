@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
 use config::Zone;
-use model::access::{AclSubject, Attributes, Grant};
+use model::access::{Attributes, Grant};
 use model::{ClientIdentity, ClientInfo, Endpoint, Protocol};
 use mqtt::Version;
 use replica::notice::StoredProfile;
@@ -26,11 +26,6 @@ impl<'a> Profile<'a> {
     /// Names and address of the client.
     pub fn identity(self) -> ClientIdentity<'a> {
         self.0.identity()
-    }
-
-    /// The client as ACL rules see it; `None` if its zone has no access control.
-    pub fn acl_subject(self) -> Option<AclSubject<'a>> {
-        self.0.zone.enable_acl.then(|| self.0.acl_subject())
     }
 
     /// The client's zone.

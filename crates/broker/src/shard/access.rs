@@ -178,6 +178,26 @@ impl AclCheck<'_> {
         verdict
     }
 
+    /// Reports the verdict on a message. `checked` is its topic before a rewrite, with the mountpoint.
+    pub(super) fn report_verdict(
+        &self,
+        slot: u32,
+        checked: &str,
+        message: &MessageRef<'_>,
+        verdict: Verdict,
+        fx: &mut impl Effects,
+    ) {
+        if self.subscriptions.wants_event(EventKind::Judged)
+            && self.clients.is_watched(None, Some(message), self.subscriptions)
+        {
+            let (client, operation) =
+                (&self.clients[slot], Operation::Publish { qos: message.qos, retain: message.retain });
+            let asked = (operation, client.strip_mountpoint(checked));
+            let rule = &self.permissions.deciding_rule(client, asked, verdict, self.settings);
+            fx.report_event(Event::Judged { message, verdict, rule });
+        }
+    }
+
     #[cold]
     fn may_publish_delayed(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
         let is_allowed =

@@ -42,7 +42,7 @@ impl Shard {
         }
         self.reporter().count_published(slot, published.qos, 1);
         if let Err(reason) = self.admit_publish(slot, conn, published, now, fx) {
-            self.reporter().record_refused_publish(slot, published, reason, fx);
+            self.record_refused_publish(slot, published, reason, fx);
             return 0;
         }
         let client = &mut self.clients[slot];
@@ -68,7 +68,8 @@ impl Shard {
             let (replacement, replaced);
             let mut message = &original;
             if topic.len() > usize::from(u16::MAX)
-                || (self.subscriptions.wants_event(EventKind::Publishing)
+                || ((self.subscriptions.wants_event(EventKind::Publishing)
+                    | self.subscriptions.wants_event(EventKind::Judged))
                     && self.targets.is_observed(topic, routes, &self.subscriptions, fx))
             {
                 match self.rewrite_and_report(slot, conn, published.ticket, &original, fx) {
@@ -183,7 +184,9 @@ impl Shard {
             self.answer_early(slot, conn, ack, Reason::TopicNameInvalid, fx);
             return Err(InvalidRewrite);
         };
-        fx.report_event(Event::Publishing { client, message: &new.as_ref().map_or(*message, Message::view) });
+        let rewritten = &new.as_ref().map_or(*message, Message::view);
+        fx.report_event(Event::Publishing { client, message: rewritten });
+        self.acl().report_verdict(slot, message.topic, rewritten, Verdict::Allow, fx);
         Ok(new)
     }
 
@@ -473,9 +476,7 @@ impl Shard {
         }
         false
     }
-}
 
-impl Reporter<'_> {
     #[cold]
     #[inline(never)]
     fn record_refused_publish(
@@ -487,9 +488,15 @@ impl Reporter<'_> {
     ) {
         let client = &self.clients[slot];
         let (id, topic) = (client.acting_id().clone(), [client.mountpoint(), &published.topic].concat());
-        self.record_drop(Some(slot), &published.message(&topic, id.as_bytes(), fx.epoch()), reason, fx);
+        let message = &published.message(&topic, id.as_bytes(), fx.epoch());
+        if reason == DropReason::NotAuthorized {
+            self.acl().report_verdict(slot, &topic, message, Verdict::Deny, fx);
+        }
+        self.reporter().record_drop(Some(slot), message, reason, fx);
     }
+}
 
+impl Reporter<'_> {
     /// Counts the messages that a client has published, and their PUBACK or PUBREC packets.
     #[inline(always)]
     pub(super) fn count_published(&mut self, slot: u32, qos: QoS, count: u64) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use config::value::Secret;
 use config::{BackEndTls, ServerAddress};
+use net::tls::in_use::InUse;
 use net::tls::{outbound, pem};
 use rdkafka::ClientConfig;
 use rdkafka::config::RDKafkaLogLevel;
@@ -36,6 +37,7 @@ pub struct Cluster {
     pub(super) config: ClientConfig,
     pub(super) request_timeout: Duration,
     throttle: Arc<WarningThrottle>,
+    _in_use: Option<Arc<InUse>>,
 }
 
 impl Cluster {
@@ -71,11 +73,12 @@ impl Cluster {
             config.set("sasl.mechanism", mechanism).set("sasl.username", username);
             config.set("sasl.password", password.reveal());
         }
+        let _in_use = options.tls.as_ref().map(InUse::new);
         if let Some(tls) = &options.tls {
             set_tls(&mut config, tls, &options.servers)?;
         }
         config.create_native_config().map_err(describe_setup_error)?;
-        Ok(Cluster { config, request_timeout: options.request_timeout, throttle: Arc::default() })
+        Ok(Cluster { config, request_timeout: options.request_timeout, throttle: Arc::default(), _in_use })
     }
 
     /// Returns the log handler for a new client.

@@ -151,8 +151,7 @@ async fn a_broker_that_is_down_is_named_and_its_return_is_noticed() {
 
 #[test]
 fn tls_without_a_file_of_authorities_takes_those_of_the_system() {
-    let tls =
-        BackEndTls { cacertfile: None, certfile: None, keyfile: None, verify: true, server_name_indication: None };
+    let tls = BackEndTls { verify: true, ..BackEndTls::default() };
     let cluster = Cluster::new(&Options { tls: Some(tls), ..options(&mock(1)) }).unwrap();
     assert!(cluster.config.get("ssl.ca.location").unwrap().starts_with("/etc/"));
 }

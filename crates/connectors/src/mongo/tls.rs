@@ -4,10 +4,12 @@ use std::fs::File;
 use std::io::Write;
 use std::os::fd::AsRawFd;
 use std::path::Path;
+use std::sync::Arc;
 
 use config::BackEndTls;
 use mongodb::options::{Tls, TlsOptions};
 use net::tls::TlsError;
+use net::tls::in_use::InUse;
 use net::tls::pem::{certificates_as_text, key_as_text, read_certificates};
 use rustix::fs::{MemfdFlags, memfd_create};
 
@@ -17,6 +19,7 @@ pub(crate) struct DriverTls {
     identity: Option<File>,
     /// An in-memory copy of the CA file, because an uploaded file is gone by the time the driver reads it.
     authorities: Option<File>,
+    _in_use: Arc<InUse>,
 }
 
 impl DriverTls {
@@ -29,6 +32,7 @@ impl DriverTls {
         if settings.verify && name.is_some_and(|name| name != "disable") {
             return Err("ssl.server_name_indication can only be disable".into());
         }
+        let _in_use = InUse::new(settings);
         let authorities = settings.cacertfile.as_deref().map(copy_ca_file_to_memory).transpose()?;
         let identity = match (&settings.certfile, &settings.keyfile) {
             (Some(certfile), keyfile) => Some(cert_and_key_in_memory(certfile, keyfile.as_ref().unwrap_or(certfile))?),
@@ -38,7 +42,7 @@ impl DriverTls {
         let mut options = TlsOptions::default();
         options.allow_invalid_certificates = Some(!settings.verify);
         options.allow_invalid_hostnames = Some(!settings.verify || name.is_some());
-        Ok(DriverTls { options, identity, authorities })
+        Ok(DriverTls { options, identity, authorities, _in_use })
     }
 
     /// Returns the driver's TLS options. Their file paths are valid only while `self` exists.

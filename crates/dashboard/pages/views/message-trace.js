@@ -133,6 +133,8 @@ function Messages({ messages }) {
 const ENDS = /** @type {const} */ ({
   denied: "bad",
   dropped: "bad",
+  dead_letter: "bad",
+  failed: "bad",
   expired: "warn",
   no_subscribers: "warn",
   queued: "warn",
@@ -140,6 +142,7 @@ const ENDS = /** @type {const} */ ({
   acknowledged: "good",
   retried: "warn",
   written: "good",
+  stored: "good",
 });
 
 /** @param {string} step */
@@ -162,6 +165,9 @@ const nameOf = (step) =>
     rule: t("rule"),
     written: t("written"),
     retried: t("retried"),
+    stored: t("stored"),
+    failed: t("failed"),
+    dead_letter: t("dead letter"),
     no_subscribers: t("no subscribers"),
   })[step] ?? step;
 
@@ -171,7 +177,7 @@ function Result({ steps }) {
   const lastOfGroup = new Map(steps.map((one) => [one.group, one]));
   const waits = (/** @type {Step} */ one) =>
     one.group ? lastOfGroup.get(one.group) === one && !(one.client && served.has(one.client)) : !served.has(one.client);
-  const isStored = steps.some((one) => one.step === "written");
+  const isStored = steps.some((one) => ["written", "stored"].includes(one.step));
   const isEnd = (/** @type {Step} */ one) => (one.step === "no_subscribers" ? !isStored : one.step !== "queued" || waits(one));
   const badges = Object.entries(ENDS).flatMap(([step, kind]) => {
     const count = steps.filter((one) => one.step === step && isEnd(one)).length;

@@ -183,6 +183,9 @@ export const clients = {
   "Judged with the user name {username}, the address {address} and the zone {zone}.":
     "判定所用的用户名为 {username}，地址为 {address}，zone 为 {zone}。",
   written: "已写入",
+  stored: "已存储",
+  failed: "失败",
+  "dead letter": "死信",
   retried: "重试中",
   "Steps of the decision": "判定步骤",
   "Needed unless the rule is for everybody.": "除非规则适用于所有人，否则必填。",

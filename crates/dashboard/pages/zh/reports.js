@@ -53,6 +53,15 @@ export const reports = {
   "An ACL rule of {+of}, for {topic}.": "针对{+of}的访问规则：{topic}。",
   "It logged in as a superuser, which may do everything.": "它以超级用户身份登录，不受限制。",
   "The ACL in its token decides.": "由其令牌中的权限决定。",
+  "{name} has failed.": "{name} 出错。",
+  "The ACL cache has this answer of {name}.": "ACL 缓存中有 {name} 的此答复。",
+  "Its login names no tenant, and tenants.required is on.": "其登录未指明租户，而 tenants.required 已开启。",
+  "Its login names two tenants.": "其登录指明了两个租户。",
+  "Its login names a tenant that does not exist.": "其登录指明的租户不存在。",
+  "Its tenant has reached max_connections.": "其租户已达到 max_connections。",
+  "Its tenant has reached max_sessions, or may store no more.": "其租户已达到 max_sessions，或不能再存储。",
+  "It is not connected, and its login by {name} may give it other rights. These steps hold only without those.":
+    "它未连接，通过 {name} 登录时可能获得其他权限。以下步骤仅适用于没有这些权限的情况。",
   "Its tenant is suspended or does not exist.": "其租户已暂停或不存在。",
   "Only a platform client may use the topics of tenants.": "只有平台客户端可以使用租户的主题。",
   "Neither its client id nor its user name has a password here.": "其客户端 ID 和用户名都没有内置密码。",
@@ -75,7 +84,6 @@ export const reports = {
     "allow_anonymous = false_quick_deny 拒绝没有用户名的客户端。",
   "{name} is asked, and lets it in if its password is right.": "将询问 {name}，密码正确即可连接。",
   "It has a password here, and gets in if it sends the right one.": "它设有内置密码，密码正确即可连接。",
-  "A login method lets it in.": "某个认证方式接受了它。",
   "A login method refuses it.": "某个认证方式拒绝了它。",
   "auth.on_error = deny refuses it, as a login method has failed: {+why}.":
     "认证方式出错，按 auth.on_error = deny 拒绝：{+why}。",
@@ -146,6 +154,19 @@ export const reports = {
   "it is queued for {client}": "已进入 {client} 的队列",
   "it is queued for {client} as a member of {group}": "已进入 {client} 的队列（{group} 的成员）",
   "it is queued until {client} connects": "已入队，等待 {client} 连接",
+  "it is stored in {+place}": "已存入{+place}",
+  "it is a dead letter of {+queue}: {+why}": "已成为{+queue} 的死信：{+why}",
+  "it has failed at {client}: {+why}": "在 {client} 处失败：{+why}",
+  "the stream {name}": "流 {name}",
+  "the queue {name}": "队列 {name}",
+  "the relay to group {n}": "通往会话组 {n} 的中继",
+  "its worker disconnected": "其工作者已断开连接",
+  "its worker did not acknowledge it in time": "其工作者未及时确认",
+  "its worker refused it": "其工作者已拒收",
+  "it exceeds the maximum packet size of its worker": "超过其工作者的最大报文长度",
+  "the ACL denies it to all workers": "ACL 不允许任何工作者接收",
+  "it has QoS 2, and the session of its worker ended": "其 QoS 为 2，且工作者的会话已结束",
+  "the rule has just been changed": "规则刚刚被更改",
   "it waits for a member of {group}": "等待 {group} 的成员接收",
   "it is offered to other members of {group}": "转交给 {group} 的其他成员",
   "{n} more subscriptions match, and are not listed": "另有 {n} 个订阅匹配，未逐一列出",
@@ -277,6 +298,8 @@ export const reports = {
     "节点间连接的证书{+verb}：{end}。请更换 node.ssl_dist_optfile 指定的文件。到期的是 {file} 中的 {name}",
   "The certificate of {user} {+verb}: {end}. Replace its files. The end is that of {name} in {file}":
     "{user} 的证书{+verb}：{end}。请更换文件。到期的是 {file} 中的 {name}",
+  "A CA that {user} trusts {+verb}: {end}. Renew or remove {name} in {file}, as its servers are refused from then on":
+    "{user} 信任的 CA {+verb}：{end}。请更新或移除 {file} 中的 {name}，此后其服务器会被拒绝",
   "A CA that {user} trusts {+verb}: {end}. Renew or remove {name} in {file}, as its clients are refused from then on":
     "{user} 信任的 CA {+verb}：{end}。请更新或移除 {file} 中的 {name}，此后其客户端会被拒绝",
   "A revocation list of {user} {+verb}: {end}. Renew {file}, as the clients of {name} are refused from then on":
@@ -631,6 +654,10 @@ export const reports = {
   "`flockmq cluster discovery on`, or a join, ends that at once": "执行 `flockmq cluster discovery on` 或加入集群即可立即恢复",
   "`flockmq cluster discovery on`, or a join, ends that": "执行 `flockmq cluster discovery on` 或加入集群即可恢复",
   "{strategy}: the first round goes on": "{strategy}：第一轮发现进行中",
+  "{other} cannot connect to {own} from another host. Set node.name to an address that all nodes reach, and restart this node":
+    "{other} 无法从其他主机连接到 {own}。请将 node.name 设为所有节点都能访问的地址，并重启本节点",
+  "these records give addresses, but {own} has a host name. Put the address of each node into its node.name, or set cluster.dns.type = srv":
+    "这些记录给出的是地址，但 {own} 使用主机名。请在每个节点的 node.name 中使用其地址，或设置 cluster.dns.type = srv",
   "it found nobody to be in a cluster with: check what was asked, and that the names it gave are node names that answer":
     "未发现可组成集群的节点：请检查查询内容，以及返回的名称是否为有响应的节点",
 

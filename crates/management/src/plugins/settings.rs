@@ -86,7 +86,7 @@ impl Plugins {
         auth::check_plugins(&after).map_err(Fault::list_of_one)?;
         let keys = before.values.differing_keys(&after.values);
 
-        let of_definitions = self.check_definitions(&after, &keys, section).await?;
+        let (of_definitions, lost_by_rules) = self.check_definitions(&after, &keys, section).await?;
         let of_node = admin.node.prepare_settings(after.clone()).await;
         let of_node = of_node.map_err(|faults| faults.into_iter().map(Fault::from).collect::<Faults>())?;
         let (sources, of_rules) = self.prepare_sources(&after, &keys, section).await.map_err(Fault::list_of_one)?;
@@ -117,7 +117,11 @@ impl Plugins {
             crate::access::users::configured::with_hidden_passwords(&admin.node, &after, &before.access.users).await;
         report.warnings.extend(security::hidden_passwords(&hidden).map(|finding| finding.to_string()));
         if mode == ApplyMode::DryRun {
-            return Ok(Report { expiring: Expiring::count(&admin.node, &before, &after).await, ..report });
+            return Ok(Report {
+                expiring: Expiring::count(&admin.node, &before, &after).await,
+                lost_by_rules,
+                ..report
+            });
         }
         if before.layers.cluster != after.layers.cluster {
             save_cluster_values(&after).await.map_err(Fault::list_of_one)?;
@@ -154,24 +158,26 @@ impl Plugins {
         Ok(report)
     }
 
-    /// Checks the rules and resources of `rule_engine.definitions`, and returns the difference in their file.
+    /// Checks the rules and resources of `rule_engine.definitions`, and returns the difference in their file and its losses.
     async fn check_definitions(
         &self,
         after: &Settings,
         keys: &BTreeSet<String>,
         section: ReloadSection,
-    ) -> Result<Option<Difference>, Faults> {
+    ) -> Result<(Option<Difference>, BTreeSet<String>), Faults> {
         const KEY: &str = "rule_engine.definitions";
         // A mistake in the file must not stop the change of another setting.
         if section == ReloadSection::None && !keys.contains(KEY) {
-            return Ok(None);
+            return Ok(Default::default());
         }
-        let checked = crate::rule_engine::rules_file::check_change(&self.admin, after).await;
-        let changed = checked.map_err(|all| all.into_iter().flat_map(Fault::list_of_one).collect::<Faults>())?;
+        let checked =
+            crate::rule_engine::rules_file::check_change(&self.admin, after, section == ReloadSection::All).await;
+        let (changed, losses) =
+            checked.map_err(|all| all.into_iter().flat_map(Fault::list_of_one).collect::<Faults>())?;
         let new = Some(format!("changes of {}", changed.join(", ")));
         let difference =
             Difference { key: "rules and resources".to_owned(), old: None, new, consequence: ChangeEffect::Live };
-        Ok((!changed.is_empty() && !keys.contains(KEY)).then_some(difference))
+        Ok(((!changed.is_empty() && !keys.contains(KEY)).then_some(difference), BTreeSet::from_iter(losses.0)))
     }
 
     /// Builds the new authentication and ACL sources, and the difference of the rules in `acl_file`. Installing new sources

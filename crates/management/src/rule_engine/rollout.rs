@@ -10,19 +10,28 @@ use super::draft::Draft;
 use super::risk::{AtRisk, Threat};
 use super::rules_file;
 use crate::access::records;
-use crate::{Admin, Consent, Result, query, query_table};
+use crate::{Admin, Consent, Result, Scope, query, query_table};
 
 const END_WAIT: Duration = Duration::from_secs(2);
 
 query_table! {
     /// The node replies when it uses all rules and resources that it has received.
     "ApplyRules" ApplyRules -> () = |admin| admin.rules.apply().await;
+    "ConsentToRulesFile" ConsentToRulesFile -> () = |admin| rules_file::apply_with(admin, Consent::Given).await;
     "RulesDigest" RulesDigest -> Option<[u8; 32]> = |admin| Some(admin.rules.lock().await.ok()?.rules.digest());
 }
 
 /// Returns when all running nodes use the rules and resources that they have received.
 pub async fn apply_on_all_nodes(admin: &Admin) -> Result<()> {
     query::ask_cluster(admin, ApplyRules).await.map(drop)
+}
+
+/// Makes the changes of the rules file that these nodes hold back, as they delete records.
+pub async fn consent_to_rules_file(admin: &Admin, nodes: &[String]) -> Result<()> {
+    for node in nodes {
+        query::ask_one(admin, Scope::Node(node.clone()), ConsentToRulesFile).await?;
+    }
+    apply_on_all_nodes(admin).await
 }
 
 /// Waits until all running nodes have the same rules, or until the query for their digests fails.

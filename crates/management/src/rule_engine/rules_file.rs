@@ -27,7 +27,7 @@ use super::check::Checked;
 use super::draft::{Draft, Origin};
 use super::export::{read_resource, read_rule, read_shared_actions};
 use super::records::Definition;
-use crate::Admin;
+use crate::{Admin, Consent, Losses};
 
 /// The pause before the next attempt at a change that would have deleted records.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -74,12 +74,17 @@ pub async fn run(admin: Arc<Admin>) {
 
 /// Writes the definitions that have changed in the setting, and returns when the rule engine of this node uses them.
 pub async fn apply(admin: &Admin) {
+    apply_with(admin, Consent::Missing).await;
+}
+
+/// Like [`apply`]. With consent it also makes the changes that delete records.
+pub(super) async fn apply_with(admin: &Admin, consent: Consent) {
     let node = &admin.node;
     let declaration = match Declaration::parse(node.settings().rule_engine.definitions.reveal()) {
         Ok(declaration) => declaration,
         Err(why) => return alarm::report(node, &[located(why)]),
     };
-    let Some((mut draft, findings)) = declaration.plan(admin).await else { return };
+    let Some((mut draft, findings)) = declaration.plan(admin, consent).await else { return };
     alarm::report(node, &findings.problems);
     if findings.waits {
         let is_due = admin.rules.file_is_due.clone();
@@ -104,16 +109,21 @@ async fn members(node: &Node) -> Vec<String> {
     [status.running_nodes, status.stopped_nodes].concat()
 }
 
-/// Checks new settings before they replace the running ones. Returns the definitions that they would add, change or remove.
+/// Checks new settings before they replace the running ones. Returns the definitions that they would add, change or remove, and
+/// the losses of that. These are problems unless the operator `can_consent`.
 ///
 /// # Errors
 /// The problems of those definitions.
-pub async fn check_change(admin: &Admin, settings: &Settings) -> Result<Vec<String>, Vec<String>> {
+pub async fn check_change(
+    admin: &Admin,
+    settings: &Settings,
+    can_consent: bool,
+) -> Result<(Vec<String>, Losses), Vec<String>> {
     let declaration =
         Declaration::parse(settings.rule_engine.definitions.reveal()).map_err(|why| vec![located(why)])?;
-    let (_, Findings { changed, refused, .. }) =
-        declaration.plan(admin).await.ok_or_else(|| vec!["the node stops".to_owned()])?;
-    if refused.is_empty() { Ok(changed) } else { Err(refused.into_iter().map(located).collect()) }
+    let (_, Findings { changed, refused, losses, .. }) =
+        declaration.plan(admin, can_consent.into()).await.ok_or_else(|| vec!["the node stops".to_owned()])?;
+    if refused.is_empty() { Ok((changed, losses)) } else { Err(refused.into_iter().map(located).collect()) }
 }
 
 /// Returns the problems of the definitions in the settings of a node that may not run.
@@ -138,6 +148,8 @@ struct Findings {
     refused: Vec<String>,
     /// True if a change is held back, because it would delete records.
     waits: bool,
+    /// The records that are deleted with consent.
+    losses: Losses,
 }
 
 /// The digests that the cluster has stored.
@@ -209,8 +221,8 @@ impl Declaration {
         if self.problems.is_some() { Origin::FilesOfEmqx5 } else { Origin::RulesFile }
     }
 
-    /// Returns a finished draft that deletes no record, as nobody can be asked. `None` if the node stops.
-    async fn plan(self, admin: &Admin) -> Option<(Draft, Findings)> {
+    /// Returns a finished draft that deletes no record without consent. `None` if the node stops.
+    async fn plan(self, admin: &Admin, consent: Consent) -> Option<(Draft, Findings)> {
         let (node, mut obstacle) = (&admin.node, None::<String>);
         let members = members(node).await;
         loop {
@@ -223,7 +235,9 @@ impl Declaration {
             }
             draft.unlock();
             obstacle = Some(match backlog::losses(admin, &at_risk).await {
-                Ok(losses) if losses.0.is_empty() => return Some((draft, findings)),
+                Ok(losses) if losses.0.is_empty() || consent == Consent::Given => {
+                    return Some((draft, Findings { losses, ..findings }));
+                }
                 Ok(losses) => format!("with this file {}", losses.into_sentences().join(", ")),
                 Err(_) => "there is no quorum, so the waiting records cannot be counted".to_owned(),
             });
@@ -253,7 +267,7 @@ impl Declaration {
         }));
         let refused = [mistakes, pass.unstored.clone()].concat();
         let problems = [self.problems.unwrap_or(pass.invalid), pass.unstored].concat();
-        Findings { problems, changed: pass.changed, refused, waits: obstacle.is_some() }
+        Findings { problems, changed: pass.changed, refused, waits: obstacle.is_some(), losses: Losses::default() }
     }
 }
 

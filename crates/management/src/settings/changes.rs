@@ -14,6 +14,7 @@ use crate::audit::change::{Change, Details};
 use crate::plugins::handle::{ApplyMode, SettingsJob};
 use crate::rule_engine::backlog;
 use crate::rule_engine::risk::AtRisk;
+use crate::rule_engine::rollout::consent_to_rules_file;
 use crate::{Admin, Code, Consent, Losses, Refusal, Requester, Result};
 
 /// Changes values for the whole cluster, all or none. The refusal has a line for each fault.
@@ -33,10 +34,14 @@ pub async fn guarded<F: Future<Output = Outcome>>(
     let losses = losses(admin, &checked).await?;
     if mode == ApplyMode::DryRun {
         checked.warnings.extend(losses.into_sentences());
-        return Ok(Report { expiring: None, ..checked });
+        return Ok(Report { expiring: None, lost_by_rules: Default::default(), ..checked });
     }
     losses.allow(consent)?;
-    run(mode).await.map_err(refusal_from_faults)
+    let report = run(mode).await.map_err(refusal_from_faults)?;
+    if !checked.lost_by_rules.is_empty() {
+        consent_to_rules_file(admin, &report.nodes).await?;
+    }
+    Ok(report)
 }
 
 /// Returns the data that a change would delete, from the report of its dry run.
@@ -45,6 +50,7 @@ pub async fn losses(admin: &Admin, checked: &Report) -> Result<Losses> {
     let at_risk = changes.filter_map(|it| AtRisk::by_setting(&it.name, it.old.as_deref(), it.new.as_deref()));
     let (mut losses, at_risk) = (checked.expiring.unwrap_or_default().losses()?, Vec::from_iter(at_risk));
     losses.0.extend(backlog::losses(admin, &at_risk).await?.0);
+    losses.0.extend(checked.lost_by_rules.iter().cloned());
     Ok(losses)
 }
 

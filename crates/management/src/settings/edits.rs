@@ -14,8 +14,8 @@ use super::history::{Edits, edits_between};
 use super::report::{Fault, Faults};
 
 /// Limits for the cluster-wide settings. They ensure that a change and its report fit into one frame between nodes.
-const KEYS_MAX: usize = 1_000;
-const BYTES_MAX: usize = 64 * 1024;
+const KEYS_MAX: usize = 10_000;
+const BYTES_MAX: usize = 1 << 20;
 
 /// Number of errors after which the checks stop, because finding a suggestion for an unknown key is slow.
 const FAULTS_MAX: usize = 20;

@@ -30,6 +30,10 @@ pub struct Report {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub expiring: Option<Expiring>,
+    /// Of a dry run: the records that the rules file would delete, in sentences. It travels only between nodes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    #[schemars(skip)]
+    pub lost_by_rules: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -119,6 +123,7 @@ impl Report {
         self.changes.sort_by(|a, b| a.name.cmp(&b.name));
         self.needs_restart.extend(other.needs_restart);
         self.warnings.extend(other.warnings);
+        self.lost_by_rules.extend(other.lost_by_rules);
         self.nodes.extend(other.nodes);
         self.expiring = self.expiring.into_iter().chain(other.expiring).reduce(Expiring::merge);
     }

@@ -32,7 +32,7 @@ use crate::rule_engine::backlog;
 use crate::rule_engine::import::RuleImport;
 use crate::rule_engine::risk::AtRisk;
 use crate::settings::changes::{self, edit_settings};
-use crate::settings::edits::EditRequest;
+use crate::settings::edits::{EditRequest, check_size};
 use crate::settings::history::lenient_identity_check;
 use crate::settings::report::{Faults, fault_lines};
 use crate::streams::export::ImportPlan;
@@ -266,6 +266,12 @@ impl Import {
         let mut edits = EditRequest { set: std::mem::take(&mut self.own.settings), ..EditRequest::default() };
         let withheld = edits.set.extract_if(.., |key, _| !Accounts::of(&self.requester).allows_setting(key));
         self.done.skip("settings that an API key cannot change", withheld.map(|(key, _)| key));
+        if check_size(edits.set.len(), config::cluster_values::format_file(&edits.set).len()).is_err() {
+            // The values of `cluster.hocon` need no room among those of the cluster, if this node has that file.
+            let settings = self.job.node.settings();
+            let of_file = emqx5::cluster_layer_values(&settings);
+            edits.set.retain(|key, value| of_file.get(key) != Some(value) || settings.layers.cluster.contains_key(key));
+        }
         let edits = edits.validate().map_err(refusal_of_faults)?;
         if !self.requester.owns_node && !edits.set.is_empty() {
             // A file that the import brings itself reveals nothing of the host.

@@ -80,6 +80,8 @@ pub struct AclAnswer {
     pub failure: Option<AclFailure>,
     /// The name of the source that has decided; `None` if no rule matches.
     pub source: Option<Arc<str>>,
+    /// The position of that source among all, if it is a back end or the hook.
+    pub back_end: Option<u8>,
 }
 
 /// The effect of a back end's failure on an [`AclAnswer`].
@@ -104,6 +106,7 @@ struct AclCacheEntry {
     topic: Box<str>,
     operation: Operation,
     verdict: Verdict,
+    back_end: Option<u8>,
     until: Now,
 }
 
@@ -179,6 +182,12 @@ impl AclCache {
         self.entries.iter().rev().find(fits).map(|e| e.verdict)
     }
 
+    /// The back end whose verdict was cached last for a topic, see [`AclAnswer::back_end`].
+    pub fn cached_back_end(&self, operation: Operation, topic: &str) -> Option<(u8, Verdict)> {
+        let entry = self.entries.iter().rfind(|e| e.operation == operation && *e.topic == *topic)?;
+        Some((entry.back_end?, entry.verdict))
+    }
+
     pub fn insert(&mut self, operation: Operation, topic: &str, verdict: Verdict, rules: AclCacheRules, now: Now) {
         if self.packet == AuthorizationStage::SeveralKnown {
             self.entries.retain(|entry| entry.until > now);
@@ -191,7 +200,8 @@ impl AclCache {
             self.entries.pop_front();
         }
         let until = now.plus(rules.ttl.as_millis() as u64);
-        self.entries.push_back(AclCacheEntry { topic: topic.into(), operation, verdict, until });
+        let back_end = self.back_end_answer(operation, topic).and_then(|answer| answer.back_end);
+        self.entries.push_back(AclCacheEntry { topic: topic.into(), operation, verdict, back_end, until });
     }
 }
 

@@ -263,6 +263,11 @@ pub trait Access: Send {
     fn deciding_source(&self, _subject: &AclSubject<'_>, _operation: Operation, _topic: &str) -> Option<&str> {
         None
     }
+
+    /// The verdict that a check has just given, and its rule in words. The cache has the answers of back ends.
+    fn deciding_rule(&self, who: &AclSubject<'_>, asked: (Operation, &str), _: Option<&AclCache>) -> (Verdict, String) {
+        (self.check_permission(who, asked.0, asked.1), String::new())
+    }
 }
 
 /// Rules that allow everything.

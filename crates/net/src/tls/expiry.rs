@@ -20,6 +20,8 @@ pub enum Dated {
     Chain,
     /// A CA that the port trusts.
     Authority,
+    /// A CA that vouches for the server of an outgoing connection.
+    ServerAuthority,
     List,
 }
 

@@ -31,7 +31,7 @@ use super::certificates::{ServerCertificate, read_chain};
 /// A certificate in use. Times are milliseconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Certificate {
-    /// `mqtt:ssl:external`, `https:management`, or `cluster` for connections between nodes.
+    /// `mqtt:ssl:external`, `https:management`, `cluster` for connections between nodes, or a client such as `bridge.mqtt.aws` or `resource:db`.
     pub listener: String,
     pub file: String,
     pub subject: String,
@@ -228,8 +228,11 @@ pub(super) fn fallback_rsa_certificate(own: &ServerCertificate) -> Option<&'stat
 
 /// Reads the details of the first certificate in a listener's PEM file. `None` if the file has no certificate.
 pub fn read_certificate_info(listener: &str, path: &Path) -> Option<Certificate> {
-    let der = CertificateDer::from_pem_file(path).ok()?;
-    let (_, certificate) = x509_parser::parse_x509_certificate(&der).ok()?;
+    describe_certificate(listener, path, &CertificateDer::from_pem_file(path).ok()?)
+}
+
+pub(super) fn describe_certificate(listener: &str, path: &Path, der: &[u8]) -> Option<Certificate> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
     let milliseconds = |time: ASN1Time| u64::try_from(time.timestamp()).unwrap_or(0) * 1000;
     let names = certificate.subject_alternative_name().ok().flatten();
     let mut names =

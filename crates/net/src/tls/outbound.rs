@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use config::{BackEndTls, ClientTls, TlsOptions};
+use parking_lot::Mutex;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::ServerName;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -15,6 +16,7 @@ use tokio_rustls::TlsConnector;
 
 use super::endpoint::{self, TlsFiles, crypto_provider};
 use super::error::TlsError;
+use super::in_use::{InUse, Reload};
 use super::pem;
 use super::server_auth::{ADVICE, ServerCertChecks, Verifier};
 use crate::dial::AsyncStream;
@@ -24,19 +26,22 @@ use psk::PskClient;
 const SYSTEM_AUTHORITIES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
-/// The TLS configuration for connections to one server. Files are read once. Without `cacertfile` the system's CAs are
-/// trusted.
+/// The TLS configuration for connections to one server. Without `cacertfile` the system's CAs are trusted.
 #[derive(Clone)]
 pub struct OutboundTls {
-    pub config: Arc<ClientConfig>,
+    /// It is replaced when its files change.
+    current: Arc<Mutex<Arc<ClientConfig>>>,
+    _in_use: Option<Arc<InUse>>,
+    /// The protocol to ask for, instead of that of the options.
+    pub(crate) alpn: Option<&'static str>,
     /// The server name (SNI) that the handshake uses instead of the host name.
     name: Option<String>,
-    /// With a pre-shared key, OpenSSL makes the connection, and `config` is not used.
+    /// With a pre-shared key, OpenSSL makes the connection, and `current` is not used.
     psk: Option<PskClient>,
 }
 
 impl OutboundTls {
-    /// Verifies servers by the rules of `webpki`.
+    /// Verifies servers by the rules of `webpki`. The files are read once, for a few requests.
     ///
     /// # Errors
     /// The file that cannot be used, and the reason.
@@ -48,10 +53,10 @@ impl OutboundTls {
             verify_peer: true,
             ..TlsFiles::default()
         })?;
-        Ok(OutboundTls { config, name: None, psk: None })
+        Ok(OutboundTls { current: Arc::new(config.into()), _in_use: None, alpn: None, name: None, psk: None })
     }
 
-    /// Verifies servers only if the settings say so, and by the rules of OpenSSL.
+    /// Verifies servers only if the settings say so, and by the rules of OpenSSL. The files are [watched](super::in_use).
     ///
     /// # Errors
     /// The file that cannot be used, and the reason.
@@ -68,27 +73,20 @@ impl OutboundTls {
             return Err("alpn must have at most 255 bytes".into());
         }
         let psk = options.psk.as_ref().map(|(identity, key)| PskClient::new(identity, key, options)).transpose()?;
-        let name = settings.server_name_indication.clone();
-        let uses_name = name.as_deref() != Some("disable");
-        let cacertfile =
-            settings.verify.then(|| ca_file_or_system_default(settings.cacertfile.as_deref())).transpose()?;
-        let checks_name = uses_name && !options.accepts_any_name;
-        let checks = cacertfile.map(|file| ServerCertChecks::new(&file, checks_name)).transpose()?;
-        let versions: &[_] = if options.needs_tls13 { &[&rustls::version::TLS13] } else { rustls::DEFAULT_VERSIONS };
-        let builder = ClientConfig::builder_with_provider(crypto_provider())
-            .with_protocol_versions(versions)
-            .map_err(TlsError::config)?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Verifier::new(checks)));
-        let mut config = match (&settings.certfile, &settings.keyfile) {
-            (Some(certfile), Some(keyfile)) => {
-                builder.with_client_cert_resolver(load_client_certificate(certfile, keyfile)?)
-            }
-            _ => builder.with_no_client_auth(),
-        };
-        config.enable_sni = uses_name;
-        config.alpn_protocols = options.alpn.iter().map(|name| name.clone().into_bytes()).collect();
-        Ok(OutboundTls { config: Arc::new(config), name: name.filter(|name| uses_name && !name.is_empty()), psk })
+        let current = Arc::new(Mutex::new(build_config(settings, options)?));
+        let (replaced, own) = (current.clone(), (settings.clone(), options.clone()));
+        let reload: Reload = Box::new(move || build_config(&own.0, &own.1).map(|new| *replaced.lock() = new));
+        let name = settings.server_name_indication.clone().filter(|name| !matches!(&**name, "" | "disable"));
+        Ok(OutboundTls { current, _in_use: Some(InUse::with_reload(settings, Some(reload))), alpn: None, name, psk })
+    }
+
+    /// Returns the configuration for a new connection.
+    pub fn config(&self) -> Arc<ClientConfig> {
+        let mut config = self.current.lock().clone();
+        if let Some(name) = self.alpn {
+            Arc::make_mut(&mut config).alpn_protocols = vec![name.into()];
+        }
+        config
     }
 
     /// Returns the name for the handshake with a host.
@@ -106,12 +104,34 @@ impl OutboundTls {
     /// The reason, such as a refused certificate.
     pub async fn connect(&self, name: ServerName<'static>, socket: TcpStream) -> Result<Box<dyn AsyncStream>, String> {
         if let Some(psk) = &self.psk {
-            let host = (self.config.enable_sni && matches!(name, ServerName::DnsName(_))).then(|| name.to_str());
+            let host = (self.config().enable_sni && matches!(name, ServerName::DnsName(_))).then(|| name.to_str());
             return Ok(Box::new(psk.connect(host.as_deref(), socket).await?));
         }
-        let stream = TlsConnector::from(self.config.clone()).connect(name, socket).await;
+        let stream = TlsConnector::from(self.config()).connect(name, socket).await;
         Ok(Box::new(stream.map_err(|why| why.to_string().replace("unexpected error: ", ""))?))
     }
+}
+
+fn build_config(settings: &BackEndTls, options: &TlsOptions) -> Result<Arc<ClientConfig>, String> {
+    let uses_name = settings.server_name_indication.as_deref() != Some("disable");
+    let cacertfile = settings.verify.then(|| ca_file_or_system_default(settings.cacertfile.as_deref())).transpose()?;
+    let checks_name = uses_name && !options.accepts_any_name;
+    let checks = cacertfile.map(|file| ServerCertChecks::new(&file, checks_name)).transpose()?;
+    let versions: &[_] = if options.needs_tls13 { &[&rustls::version::TLS13] } else { rustls::DEFAULT_VERSIONS };
+    let builder = ClientConfig::builder_with_provider(crypto_provider())
+        .with_protocol_versions(versions)
+        .map_err(TlsError::config)?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(Verifier::new(checks)));
+    let mut config = match (&settings.certfile, &settings.keyfile) {
+        (Some(certfile), Some(keyfile)) => {
+            builder.with_client_cert_resolver(load_client_certificate(certfile, keyfile)?)
+        }
+        _ => builder.with_no_client_auth(),
+    };
+    config.enable_sni = uses_name;
+    config.alpn_protocols = options.alpn.iter().map(|name| name.clone().into_bytes()).collect();
+    Ok(Arc::new(config))
 }
 
 /// Adds the ways out to the error of a library that checks certificates with OpenSSL itself.

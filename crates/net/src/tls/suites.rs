@@ -64,8 +64,9 @@ impl VersionsAndCiphers {
             versions.retain(|word| USUAL.contains(word));
         }
         let mut is_known = VersionsAndCiphers::known_suite_predicate();
-        let mut known =
-            |names: &[String]| -> Vec<String> { names.iter().filter(|name| is_known(name)).cloned().collect() };
+        let mut known = |names: &[String]| -> Vec<String> {
+            names.iter().filter(|name| is_known(name)).map(|name| openssl_name(name).to_owned()).collect()
+        };
         let (newer, mut older): (Vec<_>, Vec<_>) =
             known(&tls.ciphers).into_iter().partition(|name| SUITES_13.contains(&name.as_str()));
         if !tls.ciphers.is_empty() && newer.is_empty() && older.is_empty() {
@@ -116,7 +117,9 @@ impl VersionsAndCiphers {
             let is_name = name.starts_with(|first: char| first.is_ascii_alphanumeric())
                 && name.contains(['-', '_'])
                 && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-            let takes = |context: &mut SslContextBuilder| context.set_cipher_list(&format!("{name}:{NEVER}")).is_ok();
+            let takes = |context: &mut SslContextBuilder| {
+                context.set_cipher_list(&format!("{}:{NEVER}", openssl_name(name))).is_ok()
+            };
             is_name && (SUITES_13.contains(&name) || context.as_mut().is_ok_and(takes))
         }
     }
@@ -126,7 +129,7 @@ impl VersionsAndCiphers {
         let rank = |suite: &SupportedCipherSuite| {
             let iana = suite.suite().as_str()?.replace("TLS13_", "TLS_");
             let enabled = if suite.tls13().is_some() { &self.newer } else { &self.older };
-            let is_it = |name: &String| *name == iana || name == openssl::ssl::cipher_name(&iana);
+            let is_it = |name: &String| name == openssl_name(&iana);
             if enabled.is_empty() { Some(0) } else { enabled.iter().position(is_it) }
         };
         let mut enabled: Vec<_> = suites.iter().copied().filter(|suite| rank(suite).is_some()).collect();
@@ -153,6 +156,11 @@ impl VersionsAndCiphers {
         context.set_cipher_list(&format!("{older}:{reordering}"))?;
         context.set_ciphersuites(&if self.newer.is_empty() { SUITES_13.join(":") } else { self.newer.join(":") })
     }
+}
+
+/// Translates the IANA name of a suite, which OpenSSL before 3.2 does not take in a list.
+fn openssl_name(name: &str) -> &str {
+    Some(openssl::ssl::cipher_name(name)).filter(|own| *own != "(NONE)").unwrap_or(name)
 }
 
 /// Returns the PSK cipher suites for DTLS. EMQ X reads two of the plain PSK suite names as RSA-PSK, so each of those names

@@ -27,6 +27,11 @@ impl Node {
         self.shared.tenants.open(tenant, &self.shared.access_control)
     }
 
+    /// The condition that the limits of a tenant set for a login now.
+    pub fn login_condition(&self, tenant: &str) -> Option<broker::LoginCondition> {
+        Some(self.open_tenant_meter(tenant)?.login_condition(self.shared.memory.is_short()))
+    }
+
     /// Returns the meter of a tenant that has been used.
     pub fn tenant_meter(&self, tenant: &str) -> Option<Arc<TenantMeter>> {
         self.shared.tenants.find(tenant)

@@ -85,6 +85,7 @@ pub fn read_connect_packet(
         accepted: None,
         answer: None,
         waits_since: None,
+        denial: None,
     })))
 }
 
@@ -150,7 +151,9 @@ pub fn admit_client(
         Arc::make_mut(grant.get_or_insert_default()).is_superuser = true;
     }
     login.membership.add_to(&mut grant);
-    sources.choose_tenant(&mut grant, &request, &listener.zone).map_err(reason_code)?;
+    if let Err(denial) = sources.choose_tenant(&mut grant, &request, &listener.zone) {
+        return Err(reason_code(*login.denial.insert(denial)));
+    }
     if let Some(id) = pending.acts_as() {
         Arc::make_mut(grant.get_or_insert_default()).acts_as = Some(id.clone());
     }
@@ -241,7 +244,9 @@ fn finish_login(
     let (connect, peer) = (login.effective_connect(), pending.peer);
     let client_id = grant.as_ref().and_then(|grant| grant.acts_as.as_deref()).unwrap_or(&login.client_id);
     let client = broker::ClientIdentity { client_id, username: connect.username, peer };
-    sources.check_stored_id(&client, &listener.zone).map_err(reason_code)?;
+    if let Err(denial) = sources.check_stored_id(&client, &listener.zone) {
+        return Err(reason_code(*login.denial.insert(denial)));
+    }
     let info = ConnInfo {
         assigned: connect.client_id.is_empty(),
         client_id: std::mem::take(&mut login.client_id),
@@ -257,7 +262,7 @@ fn finish_login(
 fn reason_code(denial: Denial) -> Reason {
     match denial {
         Denial::Banned => Reason::Banned,
-        Denial::NotAuthorized => Reason::NotAuthorized,
+        Denial::NotAuthorized | Denial::Tenant(_) => Reason::NotAuthorized,
         Denial::BadUserNameOrPassword => Reason::BadUserNameOrPassword,
         Denial::ServerUnavailable => Reason::ServerUnavailable,
         Denial::ServerBusy => Reason::ServerBusy,

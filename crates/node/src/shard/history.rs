@@ -31,6 +31,7 @@ pub enum PastEventKind {
     Connected,
     Disconnected(ConnectionEndCause),
     Refused(Reason),
+    RefusedForTenant(auth::TenantFault),
 }
 
 /// The recent connection events of a shard's clients.

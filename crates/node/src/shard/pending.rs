@@ -73,6 +73,8 @@ pub struct Login {
     /// The time at which this login began to wait for external hooks to check the last messages of the connection that it
     /// replaces.
     pub waits_since: Option<Now>,
+    /// The cause for which the login was refused after its authentication.
+    pub denial: Option<auth::Denial>,
 }
 
 /// The results of an authentication.

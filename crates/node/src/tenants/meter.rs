@@ -285,20 +285,26 @@ impl TenantMeter {
     /// Decides about a login. It counts at once, so that no other login takes the place that its takeover frees.
     pub(crate) fn admit(&self, is_memory_short: bool) -> Admission {
         let mut state = self.lock_for_change();
+        let admission = Admission { condition: self.condition(&mut state, is_memory_short), is_transient: true };
+        state.hold(&admission);
+        admission
+    }
+
+    pub(crate) fn login_condition(&self, is_memory_short: bool) -> LoginCondition {
+        self.condition(&mut self.state.lock(), is_memory_short)
+    }
+
+    fn condition(&self, state: &mut State, is_memory_short: bool) -> LoginCondition {
         let is_reached = |limit: Option<u64>, count: u64| limit.is_some_and(|limit| count >= limit);
         let sessions = state.transient + state.counted.persistent + state.allowance.peer_sessions;
         let is_stopped = state.sessions_reserve.is_used_up(sessions, self.refuses_growth(is_memory_short));
-        let condition =
-            if is_reached(state.limits.max_connections, state.connections + state.allowance.peer_connections) {
-                LoginCondition::IsConnected
-            } else if is_reached(state.limits.max_sessions, sessions) || is_stopped {
-                LoginCondition::HasSession
-            } else {
-                LoginCondition::None
-            };
-        let admission = Admission { condition, is_transient: true };
-        state.hold(&admission);
-        admission
+        if is_reached(state.limits.max_connections, state.connections + state.allowance.peer_connections) {
+            LoginCondition::IsConnected
+        } else if is_reached(state.limits.max_sessions, sessions) || is_stopped {
+            LoginCondition::HasSession
+        } else {
+            LoginCondition::None
+        }
     }
 
     /// Counts that an admitted connection has got its session.

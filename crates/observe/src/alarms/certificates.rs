@@ -1,5 +1,5 @@
 //! Alarms about certificates and revocation lists that expire soon, are missing or cannot be renewed: those of listeners and HTTP ports,
-//! and those for connections between nodes.
+//! and those for connections to nodes and other servers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,6 +28,7 @@ type Alarm = (Value, String, usize);
 pub async fn watch(alarms: &AlarmHandle, look: impl Fn() -> TlsState) {
     let mut known: BTreeMap<String, Alarm> = BTreeMap::new();
     loop {
+        _ = platform::task::spawn_blocking(net::tls::in_use::follow_changes).await;
         let current = alarms_of(look(), Clock::epoch().0);
         for (name, _) in known.iter().filter(|(name, was)| current.get(*name).is_none_or(|is| is.2 != was.2)) {
             alarms.deactivate(name);
@@ -48,7 +49,7 @@ fn alarms_of(mut state: TlsState, now: u64) -> BTreeMap<String, Alarm> {
         let due @ 1.. = warning_thresholds_reached(expiry.end, expiry.notice, now) else { continue };
         let suffix = match expiry.kind {
             Dated::Chain => "",
-            Dated::Authority => "/ca",
+            Dated::Authority | Dated::ServerAuthority => "/ca",
             Dated::List => "/crl",
         };
         let alarm =
@@ -82,6 +83,9 @@ fn expiry_message(Expiry { user, kind, file, name, end, .. }: &Expiry, due: usiz
         }
         Dated::Authority => format!(
             "A CA that {user} trusts {verb}: {end}. Renew or remove {name} in {file}, as its clients are refused from then on"
+        ),
+        Dated::ServerAuthority => format!(
+            "A CA that {user} trusts {verb}: {end}. Renew or remove {name} in {file}, as its servers are refused from then on"
         ),
         Dated::List => format!(
             "A revocation list of {user} {verb}: {end}. Renew {file}, as the clients of {name} are refused from then on"

@@ -1,5 +1,8 @@
 //! Finds a node's directory from the path of its program. A copy of an installation is therefore a separate node.
 
+use std::fs::DirBuilder;
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 /// Returns the directory with `etc`, `data` and `log` of this program's node:
@@ -34,6 +37,14 @@ fn user_data_dir() -> Option<PathBuf> {
     let data = std::env::var_os("XDG_DATA_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
     let data = data.or_else(|| Some(std::env::home_dir()?.join(".local/share")))?;
     Some(data.join("emqx"))
+}
+
+/// Creates the directory of a node. The data directory of its user is private, as the XDG specification demands.
+pub(super) fn create_node_dir(root: &Path) -> io::Result<()> {
+    if let Some(parent) = root.parent().filter(|_| user_data_dir().as_deref() == Some(root)) {
+        DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
+    }
+    std::fs::create_dir_all(root)
 }
 
 #[cfg(test)]

@@ -232,7 +232,7 @@ fn prepare_and_run(
     node: RunNodeFn,
     ready: &StartupReporter,
 ) -> Result<(), StartError> {
-    fs::create_dir_all(&install.root)
+    super::home::create_node_dir(&install.root)
         .and_then(|()| std::env::set_current_dir(&install.root))
         .map_err(|error| StartError(format!("{}: {error}", install.root.display())))?;
     platform::host::reserve_descriptors(raise_open_file_limit());

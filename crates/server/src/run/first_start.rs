@@ -1,7 +1,5 @@
 //! Recognises a node that starts without a member list, and may be the replacement for a lost member (ADR 0025).
 
-use std::net::IpAddr;
-
 use cluster::NodeName;
 use config::Settings;
 use node::control::SavedState;
@@ -9,7 +7,6 @@ use node::control::SavedState;
 /// True if an existing cluster may be about to connect to this new node. That is not so with automatic discovery, or if the
 /// node's name has a loopback address.
 pub(super) fn may_replace_member(settings: &Settings, name: &NodeName, saved: &SavedState) -> bool {
-    let is_loopback = name.host() == "localhost" || name.host().parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    let may_be_member = saved.bytes().is_none() && !is_loopback && !settings.cluster.discovery.is_automatic();
+    let may_be_member = saved.bytes().is_none() && !name.is_loopback() && !settings.cluster.discovery.is_automatic();
     may_be_member && node::replica::is_replication_enabled(settings)
 }

@@ -209,7 +209,10 @@ fn the_verdict_of_a_back_end_stays_with_a_new_will() {
         let (mut harness, device, watcher) = with_acl(Kind::Sn);
         let (shard, request) = (&mut harness.machines[0].shard, set_will("remote", "x"));
         let (operation, topic) = shard.missing_gateway_verdicts(device.conn, &request, Now(0)).remove(0);
-        shard.on_verdicts(device.conn, vec![AclAnswer { operation, topic, verdict, failure: None, source: None }]);
+        shard.on_verdicts(
+            device.conn,
+            vec![AclAnswer { operation, topic, verdict, failure: None, source: None, back_end: None }],
+        );
         assert_eq!(shard.missing_gateway_verdicts(device.conn, &request, Now(0)), []);
         control(&mut harness, device, request);
         harness.wait(3_600_000);

@@ -49,7 +49,14 @@ fn watched(settings: Settings) -> (Harness, Conn) {
 fn answer(harness: &mut Harness, verdict: Verdict, failure: Option<AclFailure>) -> usize {
     harness.wait(2_000);
     let m = &mut harness.machines[0];
-    let answers = [AclAnswer { operation: Operation::PUBLISH, topic: "will".into(), verdict, failure, source: None }];
+    let answers = [AclAnswer {
+        operation: Operation::PUBLISH,
+        topic: "will".into(),
+        verdict,
+        failure,
+        source: None,
+        back_end: None,
+    }];
     let queries = std::mem::take(&mut m.driver.will_queries);
     let count = queries.len();
     for query in queries {

@@ -38,6 +38,8 @@ impl std::fmt::Display for ServerAddress {
 /// The TLS settings for connections to a back end.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BackEndTls {
+    /// Names the bridge, resource or back end in the list of certificates and in alarms. Empty for a mere check, which is not listed.
+    pub user: String,
     /// The file of trusted CA certificates. Without it, the system's CA certificates are trusted.
     pub cacertfile: Option<PathBuf>,
     /// The node's client certificate. `keyfile` holds its private key.
@@ -51,9 +53,10 @@ pub struct BackEndTls {
 
 impl BackEndTls {
     pub(crate) fn read([cacertfile, certfile, keyfile, verify, name]: [&Setting; 5]) -> Self {
+        let user = keyfile.key.trim_end_matches(".keyfile").trim_end_matches(".ssl").to_owned();
         let [cacertfile, certfile, keyfile] = [cacertfile, certfile, keyfile].map(optional(path));
         let verify = flag(verify) || verify.has_value("verify_peer");
-        Self { cacertfile, certfile, keyfile, verify, server_name_indication: optional(string)(name) }
+        Self { user, cacertfile, certfile, keyfile, verify, server_name_indication: optional(string)(name) }
     }
 }
 

@@ -213,7 +213,11 @@ impl Worker {
         self.send_connack_refusal(at, login, client_id, reason, now);
         let resumes = has_failed && !login.effective_connect().clean_start;
         self.shard.count_denied_connect(reason, resumes.then_some(client_id.as_str()));
-        self.effects.record_client_history(client_id, PastEventKind::Refused(reason), peer);
+        let refusal = match login.denial {
+            Some(auth::Denial::Tenant(fault)) => PastEventKind::RefusedForTenant(fault),
+            _ => PastEventKind::Refused(reason),
+        };
+        self.effects.record_client_history(client_id, refusal, peer);
         if has_failed || advice.is_some() {
             tracing::warn!(clientid = client_id, username, %peer, reason = reason.name(), advice, "a login failed");
         } else {

@@ -159,7 +159,7 @@ impl Node {
     pub fn answer_acl_queries(&self, denied: &str, failure: Option<AclFailure>) -> usize {
         let answer = |(operation, topic): (_, String)| {
             let verdict = if topic == denied { Verdict::Deny } else { Verdict::Allow };
-            AclAnswer { operation, topic, verdict, failure, source: None }
+            AclAnswer { operation, topic, verdict, failure, source: None, back_end: None }
         };
         let mut count = 0;
         self.each_shard(|shard, now, fx| {

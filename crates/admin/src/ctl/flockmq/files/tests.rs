@@ -230,7 +230,7 @@ fn all_spellings_of_flags_numbers_and_null_are_read() {
 #[test]
 fn the_limits_of_a_cluster_are_checked_without_one() {
     for (section, count, line, expected) in [
-        ("settings", 1_001, "  zone.z#.max_inflight: 1", "1000 values"),
+        ("settings", 10_001, "  zone.z#.max_inflight: 1", "10000 values"),
         ("tenants", 100_001, "- {name: t#}", "100000 tenants"),
         ("bans", 1_001, "- {as: clientid_re, who: a#}", "1000 bans"),
         ("streams", 1_001, "- {name: s#, filter: t/#}", "1000"),

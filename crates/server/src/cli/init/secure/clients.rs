@@ -20,6 +20,8 @@ const CA_IN_NODE: &str = "etc/certs/client-ca.pem";
 const FOLDER: &str = "clients";
 /// The limit of a common name (RFC 5280, appendix A).
 const NAME_BYTES_MAX: usize = 64;
+/// The words with which the title of a column of names begins.
+const SUBJECTS: &str = "device client user serial common thing host sensor meter gateway asset machine";
 const DAYS_MAX: u32 = 20 * 365;
 const SETTINGS: [&str; 4] =
     ["verify=verify_peer", "peer_cert_as_username=cn", "certificate_is_login=true", "fail_if_no_peer_cert=true"];
@@ -35,7 +37,8 @@ pub(in crate::cli) fn issue(words: &[String]) -> Result<String, String> {
             .map_err(refused)?;
     let (dir, given) =
         plain.split_first().ok_or_else(|| refused("Name a directory and the clients: DIR pump-7".into()))?;
-    let (dir, names) = (Path::new(dir), read_names(given, options.get("--names").copied()).map_err(refused)?);
+    let (names, head) = read_names(given, options.get("--names").copied()).map_err(refused)?;
+    let dir = Path::new(dir);
     let read_days = |text: &str| match text.parse() {
         Ok(days) => Ok(days),
         Err(_) => config::human::age(text).map(|age| age.as_secs().div_ceil(86_400) as u32),
@@ -72,6 +75,7 @@ pub(in crate::cli) fn issue(words: &[String]) -> Result<String, String> {
     lines.extend(
         (kept > 0).then(|| format!("Kept {kept} that are valid. --renew replaces them, and the old ones stay valid.")),
     );
+    lines.extend(head.map(|name| format!("Left out the head line `{name}`. If it is a client, name it behind DIR.")));
     if is_private {
         lines.extend(install_authority(dir, &state, &authority, is_first)?);
     }
@@ -86,14 +90,24 @@ fn certfile(name: &str) -> String {
     format!("{FOLDER}/{name}.pem")
 }
 
-/// A file has one name in each line.
-fn read_names(given: &[&str], file: Option<&str>) -> Result<BTreeSet<String>, String> {
+/// True for the title of a column, such as `device_id` or `Serial number`.
+fn is_head_line(line: &str) -> bool {
+    let word = line.to_lowercase().replace(['-', '_', ' ', '"'], "");
+    let word = word.strip_suffix('s').unwrap_or(&word);
+    let subject = ["id", "name", "number"].iter().find_map(|end| word.strip_suffix(end));
+    ["device", "client", "user", "serial", "cn"].contains(&word)
+        || subject.is_some_and(|it| it.is_empty() || SUBJECTS.split(' ').any(|known| known == it))
+}
+
+/// A file has one name in each line. Also returns its head line, if it has one.
+fn read_names(given: &[&str], file: Option<&str>) -> Result<(BTreeSet<String>, Option<String>), String> {
     let read = |file| {
         config::text_file::read(Path::new(file), Some('#')).map_err(|error| format!("{file} cannot be read: {error}"))
     };
     let text = file.map(read).transpose()?.unwrap_or_default();
     let lines = text.lines().map(str::trim).zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
-    let mut names = BTreeSet::new();
+    let (mut lines, mut names) = (lines.peekable(), BTreeSet::new());
+    let head = lines.next_if(|(line, _)| is_head_line(line)).map(|(line, _)| line.to_owned());
     for (name, line) in given.iter().map(|name| (*name, 0)).chain(lines) {
         let is_plain = name.chars().all(|it| it.is_alphanumeric() || "-_.:@=".contains(it));
         if !is_plain || name.len() > NAME_BYTES_MAX || name.starts_with(['.', '-']) {
@@ -108,7 +122,7 @@ fn read_names(given: &[&str], file: Option<&str>) -> Result<BTreeSet<String>, St
         }
         names.insert(name.to_owned());
     }
-    if names.is_empty() { Err("Name the clients, or a file of them with --names".into()) } else { Ok(names) }
+    if names.is_empty() { Err("Name the clients, or a file of them with --names".into()) } else { Ok((names, head)) }
 }
 
 fn private_authority(dir: &Path, kind: KeyKind, is_first: bool) -> Result<Identity, String> {
@@ -145,4 +159,24 @@ fn install_authority(dir: &Path, state: &State, authority: &Identity, is_first: 
 /// The file of a new installation that lets it verify the clients, if there are any.
 pub(super) fn authority_for_new_host(dir: &Path) -> Option<NewFile> {
     Some(NewFile::public(CA_IN_NODE, files::read(&dir.join(CA_CERT)).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_title_in_the_first_line_is_left_out() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (text, names, head) in [
+            ("device_id\na\n", "a", Some("device_id")),
+            ("# all\nSerial Number\r\na\r\nname\r\n", "a name", Some("Serial Number")),
+            ("device-1\ngrid\n", "device-1 grid", None),
+            ("gateway\n", "gateway", None),
+        ] {
+            std::fs::write(&file, text).unwrap();
+            let (found, left_out) = read_names(&[], file.path().to_str()).unwrap();
+            assert_eq!((&*Vec::from_iter(found).join(" "), left_out.as_deref()), (names, head));
+        }
+    }
 }
