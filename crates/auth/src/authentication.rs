@@ -8,7 +8,7 @@ use model::access::{Grant, Verdict};
 use platform::Clock;
 
 use crate::access_control::AccessControl;
-use crate::explain::{self, DecisionSource, DecisionStep, DecisionTrace};
+use crate::explain::{self, DecisionSource, DecisionTrace};
 use crate::lists::Latch;
 use crate::method::{Answer, CheckOutcome, CheckWork, Comparison, Denial, LoginRequest, Method};
 use crate::methods::built_in::refusal;
@@ -25,16 +25,6 @@ pub enum Decision {
     Later(SlowCheck),
 }
 
-/// Result of [`AccessControl::explain_login`].
-#[derive(Default)]
-pub struct ExplainedLogin {
-    pub steps: Vec<DecisionStep>,
-    /// The permissions that the login would give.
-    pub grant: Option<Arc<Grant>>,
-    /// The back end that would be asked. Only its answer tells the permissions.
-    pub back_end: Option<&'static str>,
-}
-
 /// A check that has to run outside the shard threads.
 pub struct SlowCheck {
     /// The generation (version) of the auth sources that `index` refers to.
@@ -44,7 +34,7 @@ pub struct SlowCheck {
     work: CheckWork,
     comparison: Comparison,
     /// Name of the external back end that is queried; `None` for a local password comparison.
-    asked: Option<&'static str>,
+    pub(crate) asked: Option<&'static str>,
     /// The result if no further method knows the client.
     fallback: Answer,
 }
@@ -96,24 +86,6 @@ impl SlowCheck {
 }
 
 impl AccessControl {
-    /// Explains whether a client may connect. The password is assumed to be correct and is not compared.
-    pub fn explain_login(&self, request: &LoginRequest<'_>, zone: &Zone) -> ExplainedLogin {
-        let (sources, mut login) = (self.sources.load(), ExplainedLogin::default());
-        let (request, trail) =
-            (&LoginRequest { password: Some(b""), ..*request }, &mut DecisionTrace(Some(&mut login.steps)));
-        match sources.decide_step_by_step(request, zone, None, trail) {
-            Decision::Allow(grant) => {
-                login.grant = grant;
-                if let Err(Denial::Tenant(fault)) = sources.choose_tenant(&mut login.grant, request, zone) {
-                    trail.record_step(DecisionSource::Login, Some(Verdict::Deny), || fault.text().into());
-                }
-            }
-            Decision::Later(check) => login.back_end = check.asked,
-            Decision::Deny(_) => {}
-        }
-        login
-    }
-
     /// Starts a slow check. `done` gets the answer on another thread, unless `is_wanted` has been
     /// dropped by then. Returns `false`, and never calls `done`, if too many checks wait already.
     pub fn start_check(

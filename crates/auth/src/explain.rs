@@ -1,9 +1,15 @@
 //! Explains access decisions to operators. The same functions that decide for real clients record their steps in a
 //! [`DecisionTrace`].
 
-use model::access::{AclSubject, Verdict};
+use std::sync::Arc;
 
+use config::Zone;
+use model::access::{AclSubject, Grant, Verdict};
+
+use crate::access_control::AccessControl;
+use crate::authentication::Decision;
 use crate::lists::{AclEntry, Ban, Kind};
+use crate::method::{Denial, LoginRequest};
 
 /// One step of an authentication or ACL decision: the source that was consulted, and its verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +74,36 @@ impl DecisionTrace<'_> {
         if let Some(steps) = &mut self.0 {
             steps.push(DecisionStep { source, verdict, text: text() });
         }
+    }
+}
+
+/// Result of [`AccessControl::explain_login`].
+#[derive(Default)]
+pub struct ExplainedLogin {
+    pub steps: Vec<DecisionStep>,
+    /// The permissions that the login would give.
+    pub grant: Option<Arc<Grant>>,
+    /// The back end that would be asked. Only its answer tells the permissions.
+    pub back_end: Option<&'static str>,
+}
+
+impl AccessControl {
+    /// Explains whether a client may connect. The password is assumed to be correct and is not compared.
+    pub fn explain_login(&self, request: &LoginRequest<'_>, zone: &Zone) -> ExplainedLogin {
+        let (sources, mut login) = (self.sources.load(), ExplainedLogin::default());
+        let (request, trail) =
+            (&LoginRequest { password: Some(b""), ..*request }, &mut DecisionTrace(Some(&mut login.steps)));
+        match sources.decide_step_by_step(request, zone, None, trail) {
+            Decision::Allow(grant) => {
+                login.grant = grant;
+                if let Err(Denial::Tenant(fault)) = sources.choose_tenant(&mut login.grant, request, zone) {
+                    trail.record_step(DecisionSource::Login, Some(Verdict::Deny), || fault.text().into());
+                }
+            }
+            Decision::Later(check) => login.back_end = check.asked,
+            Decision::Deny(_) => {}
+        }
+        login
     }
 }
 

@@ -37,12 +37,12 @@ pub use access_control::{
 };
 pub use accounts::{ACCOUNT, Account, AccountKind, Role};
 pub use acl_file::read as read_rules;
-pub use authentication::{Decision, ExplainedLogin, SlowAnswer, SlowCheck};
+pub use authentication::{Decision, SlowAnswer, SlowCheck};
 pub use authorization::AclRequest;
 pub use back_end::limiter::BackEndMetrics;
 pub use back_end::shipped_acl::FailingDefaultAcl;
 pub use back_end::{BackEnd, ClientProfile, LoginAnswer};
-pub use explain::{DecisionSource, DecisionStep};
+pub use explain::{DecisionSource, DecisionStep, ExplainedLogin};
 pub use hook::{AccessHook, HookAnswer, HookRequest, Permission};
 pub use lists::{
     AclEntry, AclList, AclRule, Action, Ban, BanTarget, FileError, Kind, LATCH, Latch, Latches, ListChange, Lists,

@@ -229,6 +229,18 @@ pub enum Failure {
 }
 
 impl Failure {
+    pub fn text(self) -> &'static str {
+        match self {
+            Failure::Disconnected => "its worker disconnected",
+            Failure::TimedOut => "its worker did not acknowledge it in time",
+            Failure::Refused(_) => "its worker refused it",
+            Failure::TooLarge => "it exceeds the maximum packet size of its worker",
+            Failure::NotAuthorized => "the ACL denies it to all workers",
+            Failure::InDoubt => "it has QoS 2, and the session of its worker ended",
+            Failure::Expired => "it has expired",
+        }
+    }
+
     /// True for a refusal that finds no fault with the job: an unspecified error, one of the implementation, or a quota.
     pub fn may_pass(self) -> bool {
         matches!(self, Failure::Refused(0x80 | 0x83 | 0x97))

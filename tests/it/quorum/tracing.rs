@@ -309,3 +309,30 @@ fn a_stream_is_named_as_a_stream_and_its_list_takes_both_names_of_the_limit() {
         assert_eq!(page["messages"].as_array().unwrap().len(), count, "{query}");
     }
 }
+
+#[test]
+fn a_failed_job_and_its_dead_letter_have_steps() {
+    let node = &quorum(1)[0];
+    node.ctl(&["queues", "create", "print", "jobs/#", "--max-deliveries", "1"]).ok();
+    start_trace(node, "topic", "jobs/#");
+    let mut worker = device(node, "w");
+    worker.acknowledge_by_hand();
+    worker.subscribe("$share/print/jobs/#", 1);
+    let way = |topic, failure: &str, cause: &str| {
+        let (queued, letter) = (
+            "it is queued for w as a member of $share/print/jobs/#",
+            format!("it is a dead letter of the queue print: {cause}"),
+        );
+        has_way(node, topic, &["committed", queued, "it was sent to w with QoS 1", failure, &letter]);
+        let words = Vec::from_iter(steps(node, topic).iter().rev().take(2).map(|step| step["step"].clone()));
+        assert_eq!(words, ["dead_letter", "failed"]);
+    };
+    node.client("giver").publish("jobs/bad", "x", 1);
+    let [high, low] = worker.message().id.to_be_bytes();
+    worker.send_raw(&[0x40, 3, high, low, 0x99]);
+    way("jobs/bad", "w has refused it: payload_format_invalid", "its worker refused it");
+    node.client("giver").publish("jobs/fatal", "x", 1);
+    worker.message();
+    worker.reset();
+    way("jobs/fatal", "it has failed at w: its worker disconnected", "its worker disconnected");
+}

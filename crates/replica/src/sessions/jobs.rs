@@ -101,6 +101,7 @@ impl Sessions {
                 return;
             }
         }
+        self.trace_items([job], (Some(slot), None), QueueStepKind::JobFailed(cause.text()));
         let pauses = !is_dead && job.qos() == 1 && self.pause_job(letters, terms, after_failure(job, hash));
         self.change_queue(slot, |editor| match job.qos() {
             _ if !is_dead && !pauses => editor.queue.window[at] = after_failure(job, hash),
@@ -187,6 +188,7 @@ impl Sessions {
 
     pub(super) fn add_dead_letter(&mut self, slot: u32, job: QueueItem, cause: Failure) {
         let letter = QueueItem::default().with_form(Form::DeadLetter(cause, failures(job.affinity) + 1));
+        self.trace_items([job], (Some(slot), None), QueueStepKind::DeadLetter(cause.text()));
         self.date_next_item(slot);
         job.stored.inspect(|stored| self.change_queue(slot, |editor| editor.push(&(*stored).into(), letter)));
     }

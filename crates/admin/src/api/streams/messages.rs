@@ -147,13 +147,8 @@ pub async fn dead_letters(admin: &Admin, request: Request) -> Result<Answer> {
 
 fn describe(cause: Failure) -> String {
     match cause {
-        Failure::Disconnected => "its worker disconnected".to_owned(),
-        Failure::TimedOut => "its worker did not acknowledge it in time".to_owned(),
-        Failure::Refused(code) => format!("its worker refused it with 0x{code:02X}"),
-        Failure::TooLarge => "it exceeds the maximum packet size of its worker".to_owned(),
-        Failure::NotAuthorized => "the ACL denies it to all workers".to_owned(),
-        Failure::InDoubt => "it has QoS 2, and the session of its worker ended".to_owned(),
-        Failure::Expired => "it has expired".to_owned(),
+        Failure::Refused(code) => format!("{} with 0x{code:02X}", cause.text()),
+        _ => cause.text().to_owned(),
     }
 }
 
