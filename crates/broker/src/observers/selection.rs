@@ -157,7 +157,9 @@ impl Selection {
                 SelectorScope::TopicTest(test) if !test(topic) => kinds,
                 _ => kinds | entry.kinds,
             });
-            self.find_by_topic(topic, |entry| kinds |= entry.kinds);
+            if self.by_topic.is_some() {
+                self.find_by_topic(topic, |entry| kinds |= entry.kinds);
+            }
             kinds & OF_MESSAGES != 0
         }
     }

@@ -3,6 +3,8 @@
 export const metrics = {
   "Longest wait of a queued message for a connected client or a shared group.": "在线客户端或共享组的排队消息的最长等待时间。",
   "Clients with a session, connected or not.": "有会话的客户端，无论是否在线。",
+  "Values that a rule has decoded without their name, content or time.": "规则解码后缺少名称、内容或时间的值。",
+  "Births of Sparkplug that do not decode, or are beyond a limit.": "无法解码或超出限制的 Sparkplug 出生消息。",
   "Connected clients.": "在线客户端。",
   "Sessions, connected or not.": "会话，无论是否在线。",
   "Routes of all running nodes.": "所有运行中节点的路由。",

@@ -29,9 +29,16 @@ impl Clone for Recorder {
     }
 }
 
-/// Each look-up of a topic asks this. Most topics have no `B`.
+/// Each look-up of a topic asks this. That of a birth has at least 16 bytes and a `B`, which one instruction finds among 16 bytes.
 fn is_birth(topic: &str) -> bool {
-    memchr::memchr(b'B', topic.as_bytes()).is_some() && topic.contains("BIRTH/") && Topic::of_birth(topic).is_some()
+    let has_b = |bytes: &[u8; 16]| bytes.iter().fold(false, |found, byte| found | (*byte == b'B'));
+    let (bytes, (chunks, _)) = (topic.as_bytes(), topic.as_bytes().as_chunks());
+    bytes.last_chunk().is_some_and(|last| has_b(last) || chunks.iter().any(has_b)) && parses_as_birth(topic)
+}
+
+#[inline(never)]
+fn parses_as_birth(topic: &str) -> bool {
+    topic.contains("BIRTH/") && Topic::of_birth(topic).is_some()
 }
 
 impl Observer for Recorder {
