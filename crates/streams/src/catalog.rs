@@ -323,13 +323,7 @@ mod tests {
 
     #[test]
     fn a_near_miss_gets_the_right_form() {
-        let terms = Terms::Queue(QueueTerms {
-            ack_timeout_secs: 0,
-            max_deliveries: 1,
-            max_jobs: 0,
-            max_bytes: 1,
-            allows_clean: false,
-        });
+        let terms = Terms::Queue(QueueTerms::default());
         let queue = Declaration { name: "print".into(), filter: "jobs/#".into(), terms, created_at: 0, changed_at: 0 };
         let all = Catalog::new(catalog(&[("meters", "dev/#")]).by_name.values().chain([&queue]));
         let advice = |mount, text| all.advice(mount, ParsedFilter::parse(text, None).unwrap());

@@ -44,6 +44,7 @@ fn both_spellings_are_one_subscription_with_the_same_rights() {
     for (id, code) in [("live", 0x87), ("past", 0x87), ("other", 1)] {
         streams::subscribes_as_explained(node, &mut node.client(id), id, "$share/$stream:meters@-1h/dev/#", code);
     }
+    streams::subscribes_as_explained(node, &mut node.client("typo"), "typo", "$share/$stream:meter@-1h/dev/#", 0x8F);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use auth::expression::{self, ClientFacts};
 use auth::{AclRequest, ClientProfile, DecisionSource, DecisionStep, ExplainedLogin, LoginRequest, TenantFault};
 use broker::access::{Attributes, Grant, Operation, Verdict, is_checked_at_subscribe};
-use broker::streams::catalog::Catalog;
+use broker::streams::catalog::{Admission, Catalog, Subscriber, plain_spelling};
 use broker::{ConnInfo, LoginCondition, Pressure};
 use config::Zone;
 use management::Admin;
@@ -365,7 +365,8 @@ async fn explain_publish(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>)
 }
 
 async fn explain_subscribe(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Vec<DecisionStep> {
-    let subscribed = broker::check_filter(&attempt.topic, zone);
+    let text = plain_spelling(&attempt.topic);
+    let subscribed = broker::check_filter(&text, zone);
     let mut steps = vec![zone_limits_step(subscribed.map(drop), zone)];
     if let Ok(parsed) = subscribed {
         let (catalog, mount) = (Catalog::new(declarations(node).iter()), mountpoint(node, attempt, zone).await);
@@ -381,6 +382,13 @@ async fn explain_subscribe(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone
         }
         if !wanted.is_empty() {
             steps.extend(explain_acl(node, attempt, wanted, zone).await);
+        }
+        // The question names no kind of session, so it is one that every stream and queue takes.
+        let who = Subscriber { mount: &mount, is_persistent: true, outlives_node: true };
+        if let Admission::Refused(_, cause) =
+            catalog.admit(who, (parsed, 1), mqtt::Properties::NONE, platform::Clock::epoch())
+        {
+            steps.push(deny_step(DecisionSource::Zone, &format!("The filter is refused: {cause}.")));
         }
     }
     if let Ok(shared @ mqtt::topic::ParsedFilter::Shared { .. }) = subscribed
