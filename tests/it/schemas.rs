@@ -317,7 +317,7 @@ fn the_births_of_a_tenant_have_a_limit_and_go_with_it() {
     let (mut edge, mut other) = (join(), listening(node, "other"));
     let name_at = |edge: &mut Client, name: &str| {
         edge.retain(&format!("spBv1.0/g/NDATA/{name}"), DATA);
-        let path = format!("GET /api/v4/retainer/messages/spBv1.0%2Fg%2FNDATA%2F{name}?tenant=acme");
+        let path = format!("GET /api/v4/retainer/messages/spBv1.0%2Fg%2FNDATA%2F{name}?_tenant=acme");
         platform(node, &path, "")["data"]["json"].as_str().unwrap().contains("name")
     };
     let large = birth('a').repeat(100_000);

@@ -182,18 +182,24 @@ fn fuzz_decoder(name: &str, [decode, encode]: [&str; 2], source: &str, json: &st
         let event = Event(payload);
         let mut input = Input::new(&event);
         input.schemas = &schemas;
-        let results = statement.run(&input, "rule", &mut TestHost::new());
-        results.map(|all| all[0].get("v").unwrap().clone().into_owned())
+        let mut host = TestHost::new();
+        let results = statement.run(&input, "rule", &mut host);
+        results.map(|all| (all[0].get("v").unwrap().clone().into_owned(), host.unknown_values))
     };
-    let encoded = |json: &str| result(&encode, json.as_bytes()).map(|it| it.as_bytes().unwrap().to_vec());
+    let encoded = |json: &str| result(&encode, json.as_bytes()).map(|(it, _)| it.as_bytes().unwrap().to_vec());
     let samples = [encoded(json).unwrap()];
     fuzz(name, 4 * RUNS, |random| {
-        let Ok(value) = result(&decode, &random.bytes(&samples, b"\0\x01\x0A\x12\x7F\x80\x9F\xBF\xC2\xFF")) else {
+        let Ok((value, unknown)) = result(&decode, &random.bytes(&samples, b"\0\x01\x0A\x12\x7F\x80\x9F\xBF\xC2\xFF"))
+        else {
             return;
         };
         // The JSON of a very large number is refused.
         let Ok(again) = encoded(&value.to_json()) else { return assert!(value.to_json().len() > 200, "{value:?}") };
-        assert_eq!(result(&decode, &again).unwrap().to_json(), value.to_json());
+        let again = result(&decode, &again).unwrap().0;
+        // Proto3 cannot encode that a field of another type has no value.
+        if unknown == 0 || !source.contains("proto3") {
+            assert_eq!(again.to_json(), value.to_json());
+        }
     });
 }
 

@@ -7,11 +7,14 @@ use schemas::{Definition, Format, Registry, Schema};
 
 use super::{Host, KeyValueStore, MemoryScope};
 
-pub struct TestHost([KeyValueStore; 2]);
+pub struct TestHost {
+    stores: [KeyValueStore; 2],
+    pub unknown_values: u64,
+}
 
 impl TestHost {
     pub fn new() -> TestHost {
-        TestHost([KeyValueStore::new(1000), KeyValueStore::new(1000)])
+        TestHost { stores: [KeyValueStore::new(1000), KeyValueStore::new(1000)], unknown_values: 0 }
     }
 }
 
@@ -44,7 +47,11 @@ impl Host for TestHost {
         ALL.with(Arc::clone)
     }
 
+    fn count_unknown_values(&mut self, _: &str, count: u64) {
+        self.unknown_values += count;
+    }
+
     fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut KeyValueStore)) {
-        access(&mut self.0[scope as usize]);
+        access(&mut self.stores[scope as usize]);
     }
 }

@@ -60,11 +60,24 @@ fn protobuf_is_decoded_without_loss_and_an_error_names_its_field() {
         Tree 0A03120108 => !the field inner.leaf.signed: a number is damaged
         Choice 1201FF => !the field text: a text is not UTF-8
         Ints 0A001007 => {"zigzag":0,"large":7}
-        Lists 1204100508070D00000000 => {"names":{}}
+        Lists 1204100508070D00000000 => {"names":{},"list":[]}
         Ints 7B2261223A317D => !damaged
         Other 00 => !there is no message Other"#;
     check(table, |case| case.split_once(' ').map(|(message, hex)| decoded(message, &bytes(hex))).unwrap());
     check_values("schema_decode('other', payload) => !there is no schema other");
+}
+
+#[test]
+fn only_a_field_of_another_type_is_counted() {
+    let statement = Statement::compile("SELECT schema_decode('reading', payload, 'Ints') AS v FROM t").unwrap();
+    for (hex, count) in [("08017801", 0), ("0A001007", 1)] {
+        let (payload, schemas, mut host) = (bytes(hex), registry(SOURCE), TestHost::new());
+        let event = Published(&payload);
+        let mut input = Input::new(&event);
+        input.schemas = &schemas;
+        statement.run(&input, "rule:1", &mut host).unwrap();
+        assert_eq!(host.unknown_values, count);
+    }
 }
 
 #[test]

@@ -70,7 +70,7 @@ impl<'r> Reader<'r, '_> {
         Ok(())
     }
 
-    /// A single message stays bytes until the end, as several of them count as one. A field that has come with another type than
+    /// A single message stays bytes until the end, as several of them count as one. A single field that has come with another type than
     /// that of the schema is null until then, so that it gets no default.
     #[inline]
     fn field(
@@ -86,7 +86,7 @@ impl<'r> Reader<'r, '_> {
         let body = |rest: &mut &'r [u8]| if field.is_group { group(field.number, rest) } else { delimited(rest) };
         if !is_packed && wire != if field.is_group { WireType::StartGroup } else { wire_type(field.kind) } {
             self.budget.unknown_values += 1;
-            if !matches!(slot, Value::Array(_)) {
+            if !is_list {
                 *slot = Value::Null;
             }
             return skip(field.number, wire, rest);
