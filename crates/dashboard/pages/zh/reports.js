@@ -283,6 +283,7 @@ export const reports = {
   "the time to live is over": "已超过存活时间",
   "the record is larger than the buffer": "记录大于缓冲区",
   "a file of the buffer is damaged": "缓冲区的文件已损坏",
+  "the dead letters are at their limit": "死信已达上限",
   "{source} has no effect on this node, which has no listener {listener}":
     "本节点没有监听器 {listener}，因此 {source} 在本节点不生效",
   "{key}: this node has no listener {listener}": "{key}：本节点没有监听器 {listener}",
