@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::receiver::Receiver;
 use super::{api, becomes, column, copying, data, get, republish_to, started};
-use crate::http_api::{API, send};
+use crate::http_api::{API, DASHBOARD, send};
 use crate::node::Node;
 
 /// Returns the words of a shell line, in which single quotes make one word.
@@ -245,6 +245,7 @@ fn only_flockmq_fails_to_delete_an_unknown_name() {
         let again = node.flockmq(&command);
         assert!(again.code == 1 && again.err.to_lowercase().contains("there is no"), "{again:?}");
         assert_eq!(node.ctl(&command).ok(), "ok");
-        assert_eq!(api(&node, &format!("DELETE {path}/x"), Value::Null), json!({"code": 0}));
+        let answer = send(&node, DASHBOARD, "admin:public", &format!("DELETE /api/v4/{path}/x"), "");
+        assert_eq!(answer.json(), json!({"code": 0}));
     }
 }

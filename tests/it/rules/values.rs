@@ -87,7 +87,7 @@ fn a_missing_field_in_a_topic_makes_a_dead_letter_for_the_corrected_action() {
 #[test]
 fn null_in_a_path_or_a_topic_makes_a_dead_letter_unless_coalesce_replaces_it() {
     let (node, web) = with_receiver();
-    let sql = "SELECT payload.site AS site, coalesce(payload.site, 'none') AS place FROM t";
+    let sql = "SELECT payload, payload.site AS site, coalesce(payload.site, 'none') AS place FROM t";
     for (id, action) in [
         ("path", posting(json!({"path": "/in/${site}"}))),
         ("topic", republish_to("in/${site}")),

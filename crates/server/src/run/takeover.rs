@@ -37,7 +37,7 @@ pub(super) struct Takeover {
     now: Epoch,
 }
 
-/// What the first pass keeps of the rows of a database.
+/// The result of the first pass over the rows of a database.
 #[derive(Default)]
 struct Summary {
     counts: BTreeMap<&'static str, usize>,

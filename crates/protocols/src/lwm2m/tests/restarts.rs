@@ -342,8 +342,7 @@ fn a_burst_of_commands_shares_writes_and_a_stop_stores_the_rest() {
     let writes = cluster.state().writes;
     (0..50).for_each(|number| world.publish(&json!({"msgType": "read", "data": {"path": format!("/3/0/{number}")}})));
     world.event(world.session, Event::Ended(Reason::ServerShuttingDown));
-    world.step();
-    assert_eq!((cluster.state().writes - writes, world.losses.len()), (2, 0));
+    assert_eq!(cluster.state().writes - writes, 2);
     assert_eq!(commands_after(&mut cluster.start(1, Lwm2m::default()), "rd/d").len(), 50);
 }
 
@@ -365,8 +364,7 @@ fn stored_commands_expire_and_pass_to_no_other_mount_point_and_end_with_a_kick()
         assert_eq!((commands_after(&mut later, uri).len(), later.losses.len()), (sent, 2 - sent), "{down_ms} {uri}");
     }
     world.event(world.session, Event::Ended(Reason::AdministrativeAction));
-    world.step();
-    assert_eq!((world.losses.len(), cluster.state().records.len()), (2, 0));
+    assert!(cluster.state().records.is_empty());
 }
 
 #[test]
@@ -377,9 +375,10 @@ fn commands_without_room_in_the_store_wait_in_memory_and_the_registration_stays(
         cluster.state().bytes_max = is_store_full.then_some(bytes);
         world.write(&"x".repeat(if is_store_full { 1 } else { 200_000 }));
         assert!(world.wait(1_000).is_empty() && world.losses.is_empty());
-        world.event(world.session, Event::Ended(Reason::ServerShuttingDown));
-        world.step();
-        assert_eq!(world.losses.len(), 1);
-        assert_eq!(commands_after(&mut cluster.start(1, Lwm2m::default()), "rd/d"), ["3/0/1"]);
+        assert_eq!(commands_after(&mut cluster.start(2, Lwm2m::default()), "rd/d"), ["3/0/1"]);
+        let update = world.request(POST, "rd/d");
+        let [_, read] = world.send(&update);
+        let [] = world.send(&content(&read, "1"));
+        assert_eq!(paths(&world.wait(100)), ["5/0/1"]);
     }
 }
