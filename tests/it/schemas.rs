@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::apply::apply;
 use crate::client::{Client, prop};
 use crate::http_api::{API, send};
-use crate::node::{Node, cluster, until};
+use crate::node::{Node, cluster, cluster_with, until};
 use crate::tenants::{add_api_key, add_tenant, add_user, ctl, device, platform};
 
 const READING: &str =
@@ -16,7 +16,9 @@ const CREATE: &str = "schemas create reading --protobuf protos/reading.proto --m
 const WARM: &str = "\x08\x15\x10\x01";
 const WARM_JSON: &str = r#"{"unit":"KELVIN","temp":21}"#;
 const WARM_SHOWN: &str = r#"{"temp":21,"unit":"KELVIN"}"#;
+const NOT_AUTHORIZED: u8 = 0x87;
 const BAD_TOPIC: u8 = 0x90;
+const QUOTA_EXCEEDED: u8 = 0x97;
 const CERTIFICATE: &str = "$sparkplug/certificates/spBv1.0/g/NBIRTH/n";
 const ALL_DATA: &str = r#""spBv1.0/+/NDATA/+""#;
 /// One metric with the alias 1 and the value 7.
@@ -303,6 +305,20 @@ fn only_a_birth_ends_the_one_before_and_values_without_a_name_are_counted() {
     }
     assert_eq!(["payload.unknown_values", "payload.unrecorded_births"].map(|name| counter(node, name)), [3, 1]);
     node.logs("a birth of Sparkplug is not recorded");
+}
+
+#[test]
+fn a_birth_counts_although_a_quota_refuses_it_but_not_if_the_acl_does() {
+    let node = &cluster_with(1, |node| node.set("zone.external.quota.conn_messages_routing", "2,1h"))[0];
+    add_rule_for_names(node, ALL_DATA);
+    let name = || result_of(&mut listening(node, "reader"), &[("spBv1.0/g/NDATA/n", DATA)]);
+    let send =
+        |client: &mut Client, letter| client.publish_with("spBv1.0/g/NBIRTH/n", &birth(letter), 1, false, vec![]);
+    let mut edge = node.client("edge");
+    until("its quota is used up", || send(&mut edge, 'a') == QUOTA_EXCEEDED);
+    assert_eq!((send(&mut edge, 'b'), name()), (QUOTA_EXCEEDED, "b".into()));
+    ctl(node, "acl add clientid stranger spBv1.0/# pub deny").ok();
+    assert_eq!((send(&mut node.client("stranger"), 'c'), name()), (NOT_AUTHORIZED, "b".into()));
 }
 
 #[test]

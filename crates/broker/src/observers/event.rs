@@ -83,6 +83,8 @@ events! {
     /// A message was accepted from a client, or from the node itself. A will has its client, unless that was lost with its node.
     /// `is_lowered`: it has QoS 0, but a gateway waits for its acknowledgement.
     Published { client: Option<Profile<'a>>, message: &'a MessageRef<'a>, is_retained: bool, is_dup: bool, is_lowered: bool }
+    /// The ACL has allowed the message of a client, but a quota, a shortage or a full buffer refuses it. `Dropped` follows.
+    OverLimit { message: &'a MessageRef<'a> }
     /// A rule has run for a published message. The driver reports this, in the words of the observer, with the fingerprints of
     /// the records that all rules have made of the message.
     RuleRan { message: &'a MessageRef<'a>, text: &'a str, records: &'a [u64] }
@@ -131,6 +133,7 @@ impl<'a> Event<'a> {
             }
             Self::Delayed { message }
             | Self::Judged { message, .. }
+            | Self::OverLimit { message }
             | Self::RuleRan { message, .. }
             | Self::Arrived { message, .. }
             | Self::Matched { message, .. }

@@ -491,6 +491,8 @@ impl Shard {
         let message = &published.message(&topic, id.as_bytes(), fx.epoch());
         if reason == DropReason::NotAuthorized {
             self.acl().report_verdict(slot, &topic, message, Verdict::Deny, fx);
+        } else if self.subscriptions.wants_event(EventKind::OverLimit) {
+            fx.report_event(Event::OverLimit { message });
         }
         self.reporter().record_drop(Some(slot), message, reason, fx);
     }

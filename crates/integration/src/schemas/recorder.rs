@@ -43,17 +43,18 @@ fn parses_as_birth(topic: &str) -> bool {
 
 impl Observer for Recorder {
     fn selector(&self) -> Selector {
-        Selector::new(&[EventKind::Published], SelectorScope::TopicTest(is_birth))
+        Selector::new(&[EventKind::Published, EventKind::OverLimit], SelectorScope::TopicTest(is_birth))
     }
 
     fn on_event(&mut self, event: &Event<'_>, _: Epoch) {
-        let Event::Published { message, client, .. } = event else { return };
+        // The data behind a birth has its aliases, also if no subscriber gets that birth.
+        let (Event::Published { message, .. } | Event::OverLimit { message }) = event else { return };
         let Some(topic) = Topic::of_birth(message.topic) else { return };
         if let Err(why) = self.schemas.births.record(topic.certificate(), message) {
             self.schemas.count_unrecorded_birth(message.topic, &why);
         }
         // A bridge does not repeat a birth that was acknowledged.
-        self.awaits_hold |= client.is_some() && message.qos > QoS::AtMostOnce;
+        self.awaits_hold |= matches!(event, Event::Published { client: Some(_), .. }) && message.qos > QoS::AtMostOnce;
         self.request.wants_hold = self.awaits_hold;
     }
 
