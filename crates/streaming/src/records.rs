@@ -15,7 +15,7 @@ pub fn decode_records(all: &RecordMap) -> BTreeMap<String, Record> {
 }
 
 pub fn declarations(node: &Node) -> Vec<Declaration> {
-    decode_records(&node.records(DECLARED).all()).into_values().filter_map(|record| record.declaration).collect()
+    node.records(DECLARED).all().values().filter_map(|value| Record::decode(value)?.declaration).collect()
 }
 
 pub fn record_of(node: &Node, id: &str) -> Record {

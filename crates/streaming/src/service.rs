@@ -23,7 +23,8 @@ use crate::signals::Signals;
 /// Without a thread, a node looks this often for streams that a join has brought, and for readers of deleted ones.
 const IDLE_CHECK: Duration = Duration::from_secs(10);
 /// The record of a deletion is removed after this many milliseconds. The Raft log has long followed it then.
-const DELETION_MS: u64 = 30 * 86_400_000;
+const DELETION_MS: u64 = 30 * DAY_MS;
+const DAY_MS: u64 = 86_400_000;
 
 /// The shards have the catalog when this returns. The future serves until it is dropped.
 pub fn start(node: Arc<Node>, metrics: &Metrics) -> impl Future<Output = ()> + use<> {
@@ -43,9 +44,12 @@ pub fn start(node: Arc<Node>, metrics: &Metrics) -> impl Future<Output = ()> + u
         let thread =
             std::thread::Builder::new().name("streams".into()).spawn(move || serve(log, signals, demands, stopped));
         thread.expect("the system allows a few threads");
+        let mut day = 0;
         loop {
             tell_shards();
-            forget_old_deletions(&node);
+            if std::mem::replace(&mut day, Clock::epoch().0 / DAY_MS) != day {
+                forget_old_deletions(&node);
+            }
             changed.notified().await;
         }
     }

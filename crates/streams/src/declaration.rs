@@ -22,7 +22,7 @@ impl Kind {
 
     /// The id of the session that stores the queue or stream with this qualified name. No client id has U+0000.
     pub fn id(self, name: &str) -> String {
-        format!("\0{} {name}", self.word())
+        ["\0", self.word(), " ", name].concat()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The rules between streams and queues, and between them and their tenants. They need no cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use broker::streams::declaration::{Declaration, Kind, Terms};
 use mqtt::tenant;
@@ -48,7 +48,9 @@ impl Limits {
             let own = tenants.entry(tenant::of(&old.name)).or_default();
             (count, *own) = (count + 1, (own.0 + 1, own.1 + self.stream_bytes(old).min(self.stream_bytes(new))));
         }
-        let queues = present.values().filter(|it| it.kind() == Kind::Queue);
+        // Only queues with one filter can have one shared group.
+        let filters = BTreeSet::from_iter(edits.values().flatten().map(|it| &it.filter));
+        let queues = present.values().filter(|it| it.kind() == Kind::Queue && filters.contains(&it.filter));
         let (mut groups, mut mistakes) = (BTreeMap::from_iter(queues.map(|it| (it.subscription(), it))), Vec::new());
         for (id, new) in edits.iter().filter_map(|(id, new)| Some((id, new.as_ref()?))) {
             let (old, owner) = (present.get(id), tenant::of(&new.name));
