@@ -233,7 +233,7 @@ fn step_json(step: &DecisionStep) -> StepJson {
     StepJson { source: step.source.as_str().to_owned(), result: result.to_owned(), text: step.text.clone() }
 }
 
-/// What a client has got from its login.
+/// The result of the login of a client.
 #[derive(Default)]
 struct Login {
     grant: Option<Arc<Grant>>,

@@ -54,6 +54,8 @@ export const reports = {
   "It logged in as a superuser, which may do everything.": "它以超级用户身份登录，不受限制。",
   "The ACL in its token decides.": "由其令牌中的权限决定。",
   "{name} has failed.": "{name} 出错。",
+  "A back end": "某个后端",
+  "The filter is refused: {+why}.": "过滤器被拒绝：{+why}。",
   "The ACL cache has this answer of {name}.": "ACL 缓存中有 {name} 的此答复。",
   "Its login names no tenant, and tenants.required is on.": "其登录未指明租户，而 tenants.required 已开启。",
   "Its login names two tenants.": "其登录指明了两个租户。",

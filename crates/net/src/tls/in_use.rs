@@ -37,7 +37,7 @@ struct State {
     is_outdated: bool,
 }
 
-/// What is known of the files of some users.
+/// The certificates and ends in the files of some users.
 #[derive(Clone, Default)]
 pub struct Loaded {
     pub certificates: Vec<Certificate>,
