@@ -130,7 +130,7 @@ fn a_strict_refusal_has_an_error_status() {
         assert_eq!(strict.status, status, "{request} {body}: {}", strict.body);
         assert!(strict.head.contains("preference-applied: handling=strict"), "{}", strict.head);
         let lenient = send("", request, body);
-        assert!([&strict, &lenient].iter().all(|it| it.head.contains("vary: Prefer")), "{}", lenient.head);
+        assert!([&strict, &lenient].iter().all(|it| it.head.contains("vary: prefer")), "{}", lenient.head);
         assert!(lenient.status == 200 && !lenient.head.contains("preference-applied"), "{request}: {}", lenient.head);
     }
 }

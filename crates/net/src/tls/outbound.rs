@@ -74,8 +74,12 @@ impl OutboundTls {
         }
         let psk = options.psk.as_ref().map(|(identity, key)| PskClient::new(identity, key, options)).transpose()?;
         let current = Arc::new(Mutex::new(build_config(settings, options)?));
-        let (replaced, own) = (current.clone(), (settings.clone(), options.clone()));
-        let reload: Reload = Box::new(move || build_config(&own.0, &own.1).map(|new| *replaced.lock() = new));
+        let (replaced, files, own_options) = (current.clone(), settings.clone(), options.clone());
+        let reload: Reload = Box::new(move || {
+            // A start takes a file without a certificate, but that must not replace one.
+            files.certfile.as_deref().map(pem::read_chain).transpose()?;
+            build_config(&files, &own_options).map(|new| *replaced.lock() = new)
+        });
         let name = settings.server_name_indication.clone().filter(|name| !matches!(&**name, "" | "disable"));
         Ok(OutboundTls { current, _in_use: Some(InUse::with_reload(settings, Some(reload))), alpn: None, name, psk })
     }
