@@ -24,27 +24,18 @@ pub struct Aliases {
     declared: BTreeMap<Box<[u8]>, Declared>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Declared {
     datatype: Option<i64>,
     members: Aliases,
 }
 
 impl Aliases {
+    /// Reads a birth that is not compressed, such as the result of [`declarations`].
     pub fn of_birth(payload: &[u8]) -> Result<Aliases, Fault> {
-        let mut birth = read(payload, &mut Budget::new(payload.len()))?;
-        Ok(Aliases::of(items(&mut birth, &["metrics"])))
-    }
-
-    fn of(metrics: &mut [Value<'_>]) -> Aliases {
         let mut all = Aliases::default();
-        for metric in metrics {
-            let Some(name) = name(metric).map(Box::<[u8]>::from) else { continue };
-            all.names.extend(metric.get("alias").and_then(unsigned).map(|alias| (alias, name.clone())));
-            let datatype = datatype(metric.get("datatype"));
-            all.declared.insert(name, Declared { datatype, members: Aliases::of(items(metric, MEMBERS)) });
-        }
-        all
+        raw::add_aliases(&mut all, payload, 0).map_err(|fault| fault.into_fault())?;
+        Ok(all)
     }
 
     /// An estimate of the memory that it takes.

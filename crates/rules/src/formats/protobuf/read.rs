@@ -209,16 +209,17 @@ pub(in crate::formats) struct RawField<'r> {
     pub whole: &'r [u8],
     /// Empty unless the field has a length.
     pub body: &'r [u8],
+    pub varint: Option<u64>,
 }
 
 pub(in crate::formats) fn raw_field<'r>(rest: &mut &'r [u8]) -> Outcome<RawField<'r>> {
     let (start, (number, wire)) = (*rest, key(rest)?);
-    let body = if wire == WireType::LengthDelimited {
-        delimited(rest)?
-    } else {
-        skip(number, wire, rest).map(|()| &[][..])?
+    let (body, varint) = match wire {
+        WireType::LengthDelimited => (delimited(rest)?, None),
+        WireType::Varint => (&[][..], Some(varint(rest)?)),
+        _ => skip(number, wire, rest).map(|()| (&[][..], None))?,
     };
-    Ok(RawField { number, whole: &start[..start.len() - rest.len()], body })
+    Ok(RawField { number, whole: &start[..start.len() - rest.len()], body, varint })
 }
 
 /// Returns the fields up to the tag that ends a group.

@@ -3,6 +3,7 @@
 use flate2::bufread::{GzDecoder, ZlibDecoder};
 use prost::encoding::bytes;
 
+use super::{Aliases, Declared};
 use crate::fault::{Budget, Fault};
 use crate::formats::protobuf::raw_field;
 use crate::formats::{Outcome, deeper, read_all};
@@ -46,6 +47,30 @@ fn declared_in(mut parent: &[u8], depth: usize) -> Outcome<Vec<u8>> {
         }
     }
     Ok(all)
+}
+
+/// Adds the metrics of a payload or a template.
+pub(super) fn add_aliases(all: &mut Aliases, mut parent: &[u8], depth: usize) -> Outcome<()> {
+    while !parent.is_empty() {
+        let outer = raw_field(&mut parent)?;
+        let mut metric = if outer.number == METRICS { outer.body } else { &[] };
+        let (mut name, mut alias, mut declared) = (&[][..], None, Declared::default());
+        while !metric.is_empty() {
+            let field = raw_field(&mut metric)?;
+            match field.number {
+                NAME => name = field.body,
+                ALIAS => alias = field.varint,
+                DATATYPE => declared.datatype = field.varint.map(|it| i64::from(it as u32)).filter(|it| *it > 0),
+                TEMPLATE_VALUE => add_aliases(&mut declared.members, field.body, deeper(depth)?)?,
+                _ => {}
+            }
+        }
+        if !name.is_empty() {
+            all.names.extend(alias.map(|alias| (alias, name.into())));
+            all.declared.insert(name.into(), declared);
+        }
+    }
+    Ok(())
 }
 
 /// Returns the payload inside a compressed one, and `None` for another.
