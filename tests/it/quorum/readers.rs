@@ -186,7 +186,8 @@ fn a_clock_that_was_ahead_once_misleads_neither_readers_nor_ages() {
     send_numbers(node, "dev/1", 1..=1);
     set_clock(node, 0);
     send_numbers(node, "dev/1", 2..=2_500);
-    let second = ::platform::Clock::epoch().0 / 1_000 + 2;
+    until("most messages are in blocks", || state(node)["bytes"].as_u64() < Some(40_000));
+    let second = ::platform::Clock::epoch().0 / 1_000 + 4;
     until("time has passed", || ::platform::Clock::epoch().0 / 1_000 >= second);
     send_numbers(node, "dev/1", 2_501..=2_502);
 
