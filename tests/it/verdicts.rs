@@ -89,7 +89,7 @@ fn a_trace_tells_the_answer_of_a_back_end_from_its_cache_and_its_failure() {
     let result = |id| get(node, &format!("explain?action=publish&topic=u&username=joe&clientid={id}"))["result"].take();
     assert_eq!(["c", "absent"].map(result), ["deny", "unknown"], "its login may make it a superuser");
     drop(service);
-    assert_eq!(verdict(node, &mut joe, "v", 1), "denied: http has failed.");
+    assert_eq!(verdict(node, &mut joe, "v", 0), "denied: http has failed.");
 }
 
 #[test]

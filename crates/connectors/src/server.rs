@@ -72,6 +72,11 @@ impl Server {
         Server { address, ..self.clone() }
     }
 
+    /// See [`OutboundTls::unlist`].
+    pub fn unlist_certificates(&self) {
+        self.tls.iter().for_each(OutboundTls::unlist);
+    }
+
     /// Opens a TCP connection.
     pub(crate) async fn connect(&self) -> Result<TcpStream, String> {
         dial::connect(&self.address.host, self.address.port, 0).await

@@ -153,6 +153,7 @@ impl Bridge {
     }
 
     pub async fn unload(&mut self) {
+        self.setup.server.unlist_certificates();
         (self.forwarder, self.is_configured) = (None, false);
         self.services.forwarding.lock().remove(&self.setup.name);
         self.stop_and_hand_over().await;

@@ -64,6 +64,10 @@ impl InUse {
         own
     }
 
+    pub(super) fn unlist(&self) {
+        ALL.lock().retain(|it| !std::ptr::eq(it.as_ptr(), self));
+    }
+
     fn follow_changes(&self) {
         let versions = versions_of(&self.settings);
         if std::mem::replace(&mut self.state.lock().versions, versions.clone()) == versions {

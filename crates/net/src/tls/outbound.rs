@@ -31,7 +31,7 @@ const SYSTEM_AUTHORITIES: [&str; 3] =
 pub struct OutboundTls {
     /// It is replaced when its files change.
     current: Arc<Mutex<Arc<ClientConfig>>>,
-    _in_use: Option<Arc<InUse>>,
+    in_use: Option<Arc<InUse>>,
     /// The protocol to ask for, instead of that of the options.
     pub(crate) alpn: Option<&'static str>,
     /// The server name (SNI) that the handshake uses instead of the host name.
@@ -53,7 +53,7 @@ impl OutboundTls {
             verify_peer: true,
             ..TlsFiles::default()
         })?;
-        Ok(OutboundTls { current: Arc::new(config.into()), _in_use: None, alpn: None, name: None, psk: None })
+        Ok(OutboundTls { current: Arc::new(config.into()), in_use: None, alpn: None, name: None, psk: None })
     }
 
     /// Verifies servers only if the settings say so, and by the rules of OpenSSL. The files are [watched](super::in_use).
@@ -81,7 +81,12 @@ impl OutboundTls {
             build_config(&files, &own_options).map(|new| *replaced.lock() = new)
         });
         let name = settings.server_name_indication.clone().filter(|name| !matches!(&**name, "" | "disable"));
-        Ok(OutboundTls { current, _in_use: Some(InUse::with_reload(settings, Some(reload))), alpn: None, name, psk })
+        Ok(OutboundTls { current, in_use: Some(InUse::with_reload(settings, Some(reload))), alpn: None, name, psk })
+    }
+
+    /// Ends the watch of the files, for a user that is kept but will never connect again.
+    pub fn unlist(&self) {
+        self.in_use.iter().for_each(|it| it.unlist());
     }
 
     /// Returns the configuration for a new connection.
