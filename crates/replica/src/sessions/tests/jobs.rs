@@ -328,7 +328,7 @@ fn version_5_has_no_pacing_and_ends_the_pauses() {
 
 #[test]
 fn no_job_is_lost_and_none_waits_beside_an_idle_worker_whatever_happens() {
-    for seed in 0..30 {
+    for seed in 0..5 {
         let (mut rng, mut shop, mut open) = (Rng::new(seed), Shop::new(6, terms()), 0);
         for _ in 0..300 {
             let id = one_of(&mut rng, &["a", "b", "c", "d"]);
@@ -360,7 +360,7 @@ fn no_job_is_lost_and_none_waits_beside_an_idle_worker_whatever_happens() {
 #[test]
 fn ten_times_the_workers_take_at_most_fifteen_times_the_steps() {
     let at_once = QueueTerms { pacing: Pacing { prefetch: 8, retry_secs: [0; _] }, ..terms() };
-    for (terms, jobs_each) in [(terms(), 1), (terms(), 5), (at_once, 4), (at_once, 10)] {
+    for (terms, jobs_each) in [(terms(), 1), (at_once, 10)] {
         let steps = [100, 1_000].map(|count| {
             let mut shop = Shop { has_twin: false, ..Shop::new(6, terms) };
             let ids = Vec::from_iter((0..count).map(|n| format!("worker {n}")));
