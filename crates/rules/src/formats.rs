@@ -26,8 +26,6 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     &base64::alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
-const NOT_FINITE: [(&str, f64); 3] = [("NaN", f64::NAN), ("Infinity", f64::INFINITY), ("-Infinity", f64::NEG_INFINITY)];
-
 #[inline]
 pub(crate) fn decode<'r>(codec: Codec<'r>, bytes: &'r [u8], budget: &mut Budget) -> Result<Value<'r>, Fault> {
     match codec {
@@ -68,30 +66,6 @@ pub(crate) fn read_all(stream: &mut dyn Read, budget: &mut Budget) -> Result<Vec
     stream.take(budget.bytes_left() as u64 + 1).read_to_end(&mut out).map_err(|error| Fault::new(error.to_string()))?;
     budget.check_bytes(out.len())?;
     Ok(out)
-}
-
-#[inline]
-fn float(number: f64) -> Value<'static> {
-    let name = || NOT_FINITE.into_iter().find(|(_, own)| *own == number).map_or("NaN", |(name, _)| name);
-    if number.is_finite() { Value::Float(number) } else { name().into() }
-}
-
-/// Returns the shortest decimal that has this single-precision value, such as 21.37 for 21.3700008.
-fn short_float(number: f32) -> Value<'static> {
-    let exact = f64::from(number);
-    if exact.fract() == 0.0 && exact.abs() < 1e7 || !exact.is_finite() {
-        return float(exact);
-    }
-    // The quotient of two exact integers is the double that is nearest to the decimal.
-    let rounded = [1e1, 1e2, 1e3, 1e4].into_iter().map(|scale| (exact * scale).round() / scale);
-    let quick = rounded.take_while(|_| exact.abs() < 1e7).find(|it| *it as f32 == number);
-    Value::Float(quick.or_else(|| format!("{number:e}").parse().ok()).unwrap_or(exact))
-}
-
-/// The inverse of [`float`].
-fn to_float(value: &Value<'_>) -> Result<f64, Fault> {
-    let named = NOT_FINITE.into_iter().find(|(name, _)| value.as_str() == Some(name));
-    named.map_or_else(|| value.to_float(), |(_, number)| Ok(number))
 }
 
 fn base64(bytes: &[u8]) -> Value<'static> {

@@ -44,7 +44,7 @@ impl Roster {
         self.workers.extend((!queues.is_empty()).then(|| (slot, (load, free().map(|(queue, _)| queue).collect()))));
     }
 
-    /// The workers with room, by ascending load. Those with the least take turns: they begin at the slot `first`.
+    /// The workers with room, by ascending load. The least loaded take turns, and begin at the slot `first`.
     pub fn free(&self, queue: u32, first: u32) -> impl Iterator<Item = Target> {
         let (begin, end) = ((queue, 0, 0), (queue, u64::MAX, u32::MAX));
         let least = self.free.range(begin..=end).next().map_or(0, |((_, load, _), _)| *load);

@@ -104,6 +104,7 @@ fn names_each_loss(nodes: &[Node]) {
     node.ctl(&["acl", "add", "_all", "t/denied/#", "receive", "deny"]).ok();
     absent(node, "denied", "+/denied/+", 1);
     absent(node, "worker", "$share/g/t/job/+", 1);
+    absent(node, "idler", "$share/g/t/idle/+", 1);
     for id in ["full", "late", "kicked", "renewed"] {
         absent(node, id, &format!("t/{id}/+"), 1);
     }
@@ -111,8 +112,10 @@ fn names_each_loss(nodes: &[Node]) {
     let mut giver = nodes[1].client("giver");
     // The replica keeps a small message for its trace, and reads a large one from the disk.
     giver.publish("t/full/1", &"x".repeat(100_000), 1);
-    ["t/full/2", "t/kicked/1", "t/renewed/1", "t/job/1"].into_iter().for_each(|topic| giver.publish(topic, "x", 1));
-    for topic in ["t/late/1", "t/job/2"] {
+    ["t/full/2", "t/kicked/1", "t/renewed/1", "t/job/1", "t/job/2"]
+        .into_iter()
+        .for_each(|topic| giver.publish(topic, "x", 1));
+    for topic in ["t/late/1", "t/idle/1"] {
         giver.publish_with(topic, "x", 1, false, vec![(prop::MESSAGE_EXPIRY, prop::u32(1))]);
     }
     rest(node, "DELETE /clients/kicked?yes=true", Value::Null);
@@ -127,9 +130,10 @@ fn names_each_loss(nodes: &[Node]) {
     }
     for (topic, end) in [
         ("t/job/1", "$share/g/t/job/+ does not get it: its queue was full, and a newer message came"),
-        ("t/job/2", "it expired before $share/g/t/job/+ could take it"),
+        ("t/idle/1", "it expired before $share/g/t/idle/+ could take it"),
     ] {
-        has_way(node, topic, &["committed", "it waits for a member of $share/g/t/job/+", end]);
+        let waits = format!("it waits for a member of $share/g/{}", topic.replace('1', "+"));
+        has_way(node, topic, &["committed", &waits, end]);
     }
 
     let mut brief = node.connect("brief").expiry(1).open();

@@ -23,6 +23,12 @@ impl Sessions {
         self.counters.machine_version >= 6
     }
 
+    /// Like [`Sessions::has_version_6`], for a rule that is about to change an outcome.
+    pub(super) fn uses_version_6(&mut self) -> bool {
+        self.work.needs_new_version |= self.has_version_6();
+        self.has_version_6()
+    }
+
     pub(super) fn spend_budget(&mut self, steps: u64) {
         self.budget = self.budget.saturating_sub(steps);
     }

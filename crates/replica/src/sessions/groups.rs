@@ -22,13 +22,9 @@ use crate::kind::Kind;
 use crate::notice::{FetchPurpose, Notice};
 use crate::queues::backlog::Backlog;
 use crate::queues::item::{ArrivingMessage, Delivery, JournalMessage, QueueItem};
-use crate::queues::queue::AHEAD;
 use crate::relays::formats::{RelayLimit, RelayNotice, RelayRecipients};
 use crate::session::{Session, connected_at};
 
-/// Upper bound for the inflight limit from which a shared group member's capacity is computed. A member gets twice its
-/// inflight limit, and more if it acknowledges quickly.
-const IN_FLIGHT_MAX: u16 = 256;
 /// Maximum number of messages that one request moves from a work queue to members.
 pub(super) const SERVED_MAX: usize = 8_192;
 /// Maximum number of messages, and of bytes, that members without replicated sessions get in one step.
@@ -161,16 +157,6 @@ impl Sessions {
 
     fn is_member_queue_full(&self, member: Target) -> bool {
         QueueFill::from_queue(&self.table[member.session()].queue(), self.counters.room).is_full
-    }
-
-    /// True if the member can take another message of its groups within its own limits.
-    pub(super) fn member_has_capacity(&self, member: Target) -> bool {
-        let session = &self.table[member.session()];
-        let queue = session.queue();
-        let limits = if queue.has_limits() { queue.limits } else { session.queue_limits() };
-        let in_flight = u64::from(limits.in_flight.wrapping_sub(1).min(IN_FLIGHT_MAX - 1)) + 1;
-        let ahead = in_flight.max(queue.pace.recent_count(self.at.time).min(AHEAD) as u64);
-        queue.shared_group_count() < in_flight + ahead.min(limits.count.wrapping_sub(1))
     }
 
     /// Gives a connected session messages from the work queues of its groups. Each Raft log entry starts with another group,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use model::routing::frame::{FrameRecipients, HOPS_MAX};
 use model::routing::groups::{MemberSelector, group_tag};
+use model::routing::subscription::Target;
 use model::{ConnectionEndCause, QueueStepKind};
 use mqtt::tenant;
 use streams::declaration::QueueTerms;
@@ -12,6 +13,9 @@ use streams::jobs::{SUSPECT, WORKERS, affinity_after_failure, failures, worker_h
 use streams::log::{Failure, Form, ItemId};
 
 use super::Sessions;
+use super::groups::SERVED_MAX;
+use super::workers::HELD_MAX;
+use crate::queues::backlog::Backlog;
 use crate::queues::item::{ArrivingMessage, QueueItem};
 use crate::queues::queue::packet_id;
 use crate::session::{DetachReason, Session};
@@ -61,10 +65,37 @@ impl Sessions {
         self.work_queues.get(key)?.backlog.front()
     }
 
-    /// Like [`Sessions::has_version_6`], for a rule that is about to change an outcome.
-    pub(super) fn uses_version_6(&mut self) -> bool {
-        self.work.needs_new_version |= self.has_version_6();
-        self.has_version_6()
+    /// Gives waiting jobs to workers. With `only`, the others are known to have no capacity for an ordinary job.
+    #[inline(never)]
+    pub(super) fn serve_jobs(&mut self, key: &str, mut only: Option<Target>) {
+        let (mut held, mut reserved) = (Backlog::default(), Vec::new());
+        let (_, terms) = self.declared.queue(key).unwrap_or_default();
+        let turns = self.workers(key, 0).next().map_or(0, |_| SERVED_MAX as u32);
+        for turn in 0..turns {
+            let Some(job) = self.next_job(key) else { break };
+            self.work.needs_new_version |= self.has_version_6();
+            only = only.filter(|it| job.affinity == 0 && (terms.allows_clean || it.options().qos > 0));
+            let worker = match only {
+                Some(worker) => self.takes_job(worker, &job, &terms).then_some(worker),
+                None => self.free_worker(key, &job, turn.wrapping_add(self.at.index as u32), &reserved),
+            };
+            self.spend_budget(1);
+            if worker.is_none() && (failures(job.affinity) == 0 || held.len >= HELD_MAX as u64) {
+                break;
+            }
+            self.change_work_queue(key, |editor| editor.queue.backlog.pop());
+            if let Some(worker) = worker {
+                self.assign_to_member(key, worker, job);
+            } else {
+                // One worker gets no further jobs, so that it becomes free for the suspect.
+                let waiting_for = self.other_workers(key, &job).find(|it| !reserved.contains(it));
+                reserved.extend(waiting_for);
+                held.push(&job);
+            }
+        }
+        if held.len > 0 {
+            self.change_work_queue(key, |editor| editor.queue.backlog.prepend(held));
+        }
     }
 
     /// The declared queue from which a session has got this item. Two keys may have one tag, so a subscription or the tenant decides.

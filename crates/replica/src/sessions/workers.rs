@@ -6,51 +6,20 @@ use streams::declaration::{Kind, QueueTerms};
 use streams::jobs::{WORKERS, failures, worker_hash};
 
 use super::Sessions;
-use super::groups::SERVED_MAX;
-use crate::queues::backlog::Backlog;
 use crate::queues::item::QueueItem;
+use crate::queues::queue::AHEAD;
 use crate::request::Subscription;
 use crate::session::Session;
 
 /// Maximum number of suspects that later jobs overtake.
-const HELD_MAX: usize = 16;
+pub(super) const HELD_MAX: usize = 16;
+/// Upper bound for the inflight limit from which a shared group member's capacity is computed. A member gets twice its
+/// inflight limit, and more if it acknowledges quickly.
+const IN_FLIGHT_MAX: u16 = 256;
 /// Maximum number of workers with room that are tried for a job. Any other one gets jobs at its next acknowledgement.
 const TRIED_MAX: usize = 64;
 
 impl Sessions {
-    /// Gives waiting jobs to workers. With `only`, the others are known to have no capacity for an ordinary job.
-    #[inline(never)]
-    pub(super) fn serve_jobs(&mut self, key: &str, mut only: Option<Target>) {
-        let (mut held, mut reserved) = (Backlog::default(), Vec::new());
-        let (_, terms) = self.declared.queue(key).unwrap_or_default();
-        let turns = self.workers(key, 0).next().map_or(0, |_| SERVED_MAX as u32);
-        for turn in 0..turns {
-            let Some(job) = self.next_job(key) else { break };
-            self.work.needs_new_version |= self.has_version_6();
-            only = only.filter(|it| job.affinity == 0 && (terms.allows_clean || it.options().qos > 0));
-            let worker = match only {
-                Some(worker) => self.takes_job(worker, &job, &terms).then_some(worker),
-                None => self.free_worker(key, &job, turn.wrapping_add(self.at.index as u32), &reserved),
-            };
-            self.spend_budget(1);
-            if worker.is_none() && (failures(job.affinity) == 0 || held.len >= HELD_MAX as u64) {
-                break;
-            }
-            self.change_work_queue(key, |editor| editor.queue.backlog.pop());
-            if let Some(worker) = worker {
-                self.assign_to_member(key, worker, job);
-            } else {
-                // One worker gets no further jobs, so that it becomes free for the suspect.
-                let waiting_for = self.other_workers(key, &job).find(|it| !reserved.contains(it));
-                reserved.extend(waiting_for);
-                held.push(&job);
-            }
-        }
-        if held.len > 0 {
-            self.change_work_queue(key, |editor| editor.queue.backlog.prepend(held));
-        }
-    }
-
     pub(super) fn free_worker(&mut self, key: &str, job: &QueueItem, turn: u32, reserved: &[Target]) -> Option<Target> {
         // A request to serve a queue may come after its deletion.
         let (queue, terms) = self.declared.queue(key).unwrap_or((u32::MAX, QueueTerms::default()));
@@ -87,7 +56,7 @@ impl Sessions {
     }
 
     /// The workers that a suspect may go to.
-    fn other_workers(&self, key: &str, job: &QueueItem) -> impl Iterator<Item = Target> {
+    pub(super) fn other_workers(&self, key: &str, job: &QueueItem) -> impl Iterator<Item = Target> {
         let (hash, turn) = (job.affinity % WORKERS, failures(job.affinity).into());
         let is_other = move |it: &Target| worker_hash(&self.table[it.session()].id) != hash;
         let has_others = self.workers(key, 0).any(|it| is_other(&it));
@@ -95,7 +64,7 @@ impl Sessions {
     }
 
     /// A job never waits in the backlog of a worker, where other messages could displace it.
-    fn takes_job(&self, worker: Target, job: &QueueItem, terms: &QueueTerms) -> bool {
+    pub(super) fn takes_job(&self, worker: Target, job: &QueueItem, terms: &QueueTerms) -> bool {
         let queue = self.table[worker.session()].queue();
         (failures(job.affinity) == 0 || queue.window.iter().all(|item| item.group != job.group))
             && self.has_room(worker, job.group, terms)
@@ -111,6 +80,16 @@ impl Sessions {
         queue.backlog.len == 0
             && jobs().next().is_none_or(|first| failures(first.affinity) == 0)
             && (queue.shared_group_count() < most as u64 || jobs().count() < most)
+    }
+
+    /// True if the member can take another message of its groups within its own limits.
+    pub(super) fn member_has_capacity(&self, member: Target) -> bool {
+        let session = &self.table[member.session()];
+        let queue = session.queue();
+        let limits = if queue.has_limits() { queue.limits } else { session.queue_limits() };
+        let in_flight = u64::from(limits.in_flight.wrapping_sub(1).min(IN_FLIGHT_MAX - 1)) + 1;
+        let ahead = in_flight.max(queue.pace.recent_count(self.at.time).min(AHEAD) as u64);
+        queue.shared_group_count() < in_flight + ahead.min(limits.count.wrapping_sub(1))
     }
 
     /// Brings the roster up to date.

@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use ciborium_ll::{Decoder, Encoder, Header, simple, tag};
 use num_bigint::{BigInt, Sign};
 
-use super::number::Number;
-use super::{Outcome, base64, deeper, float, invalid, short_float, take, text};
+use super::number::{Number, float, short_float};
+use super::{Outcome, base64, deeper, invalid, take, text};
 use crate::fault::{Budget, Fault};
 use crate::value::{VALUE_BYTES, Value, number};
 

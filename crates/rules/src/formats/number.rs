@@ -1,8 +1,9 @@
 //! Numbers of a fixed width, and arrays of them.
 
-use super::{float, short_float, to_float};
 use crate::fault::{Budget, Fault};
 use crate::value::{VALUE_BYTES, Value};
+
+const NOT_FINITE: [(&str, f64); 3] = [("NaN", f64::NAN), ("Infinity", f64::INFINITY), ("-Infinity", f64::NEG_INFINITY)];
 
 /// A type of number, with its width in bytes. A float has 4 or 8.
 #[derive(Clone, Copy)]
@@ -67,4 +68,28 @@ fn integer(value: &Value<'_>) -> Result<i128, Fault> {
         Value::Float(it) if it.fract() == 0.0 => *it as i128,
         _ => value.as_str().and_then(|text| text.parse().ok()).ok_or_else(|| value.type_error("an integer"))?,
     })
+}
+
+#[inline]
+pub(super) fn float(number: f64) -> Value<'static> {
+    let name = || NOT_FINITE.into_iter().find(|(_, own)| *own == number).map_or("NaN", |(name, _)| name);
+    if number.is_finite() { Value::Float(number) } else { name().into() }
+}
+
+/// Returns the shortest decimal that has this single-precision value, such as 21.37 for 21.3700008.
+pub(super) fn short_float(number: f32) -> Value<'static> {
+    let exact = f64::from(number);
+    if exact.fract() == 0.0 && exact.abs() < 1e7 || !exact.is_finite() {
+        return float(exact);
+    }
+    // The quotient of two exact integers is the double that is nearest to the decimal.
+    let rounded = [1e1, 1e2, 1e3, 1e4].into_iter().map(|scale| (exact * scale).round() / scale);
+    let quick = rounded.take_while(|_| exact.abs() < 1e7).find(|it| *it as f32 == number);
+    Value::Float(quick.or_else(|| format!("{number:e}").parse().ok()).unwrap_or(exact))
+}
+
+/// The inverse of [`float`].
+pub(super) fn to_float(value: &Value<'_>) -> Result<f64, Fault> {
+    let named = NOT_FINITE.into_iter().find(|(name, _)| value.as_str() == Some(name));
+    named.map_or_else(|| value.to_float(), |(_, number)| Ok(number))
 }

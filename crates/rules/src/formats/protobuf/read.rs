@@ -8,7 +8,8 @@ use schemas::{Field, FieldType, Message, Messages, Shape, StandardType};
 use super::wire_type;
 use crate::dates::timestamp_text;
 use crate::fault::{Budget, Fault};
-use crate::formats::{Outcome, base64, deeper, float, invalid, short_float, take, text};
+use crate::formats::number::{float, short_float};
+use crate::formats::{Outcome, base64, deeper, invalid, take, text};
 use crate::value::{Object, Text, VALUE_BYTES, Value};
 
 type Members<'r> = Vec<(Text<'r>, Value<'r>)>;
