@@ -60,15 +60,7 @@ impl Settings {
     pub fn zone(&self, name: &str) -> Arc<Zone> {
         self.zones.get(name).or_else(|| self.zones.get("")).cloned().unwrap_or_default()
     }
-}
 
-impl Default for Settings {
-    fn default() -> Settings {
-        Settings::new(&Broker::default(), &Retainer::default(), &Access::default())
-    }
-}
-
-impl Settings {
     /// The topics that the ACL has to allow for a message.
     #[inline]
     pub fn acl_topics<'a>(&self, topic: &'a str) -> impl Iterator<Item = Cow<'a, str>> + use<'a> {
@@ -81,5 +73,11 @@ impl Settings {
     #[inline]
     pub fn is_delayed(&self, topic: &str) -> bool {
         self.delayed && crate::delayed::is_delayed(topic)
+    }
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings::new(&Broker::default(), &Retainer::default(), &Access::default())
     }
 }

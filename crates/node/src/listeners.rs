@@ -239,12 +239,9 @@ impl Listeners {
         let mut wrong = Vec::new();
         for entry in self.entries() {
             let listener = &entry.listener;
-            match entry.reload_certificates().await {
-                Ok(()) => {}
-                Err(why) => {
-                    tracing::warn!(listener = %listener.id, %why, "a listener keeps the certificates that it has");
-                    wrong.push(format!("{}: {why}", listener.id));
-                }
+            if let Err(why) = entry.reload_certificates().await {
+                tracing::warn!(listener = %listener.id, %why, "a listener keeps the certificates that it has");
+                wrong.push(format!("{}: {why}", listener.id));
             }
         }
         if wrong.is_empty() {

@@ -109,6 +109,7 @@ impl Subscriber {
 /// A subscription, and the session that has it.
 pub(crate) type SessionSubscription<'a> = Option<(Subscriber, &'a Subscription)>;
 
+#[derive(Default)]
 pub(crate) struct SubscriptionIndex {
     pub plain: Table<Target>,
     /// The subscription counts of each plain filter, by filter id.
@@ -128,16 +129,7 @@ pub(crate) struct SubscriptionIndex {
 
 impl SubscriptionIndex {
     pub fn new(seed: u64) -> SubscriptionIndex {
-        SubscriptionIndex {
-            plain: Table::new(seed),
-            demands: Slots::default(),
-            attached: 0,
-            groups: BTreeMap::new(),
-            weights: BTreeMap::new(),
-            has_told_weights: false,
-            changes: None,
-            guest_changes: None,
-        }
+        SubscriptionIndex { plain: Table::new(seed), ..Default::default() }
     }
 
     /// Collects the plain subscriptions that match a topic, and returns the number of matching filters. If a session has

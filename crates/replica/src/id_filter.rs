@@ -98,6 +98,12 @@ impl IdFilterWriter {
     }
 }
 
+impl Default for IdFilterWriter {
+    fn default() -> IdFilterWriter {
+        IdFilterWriter::new(FixedState::default(), 0)
+    }
+}
+
 /// Sets all bits, so that a shard that still has this outdated filter always asks the replica.
 impl Drop for IdFilterWriter {
     fn drop(&mut self) {

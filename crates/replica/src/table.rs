@@ -61,6 +61,7 @@ impl FromIterator<Session> for SessionPages {
     }
 }
 
+#[derive(Default)]
 pub(crate) struct SessionTable {
     pub pages: SessionPages,
     /// The slots with the hashes of their client ids, so that the table can grow without reading the sessions.

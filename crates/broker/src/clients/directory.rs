@@ -18,6 +18,7 @@ use crate::clients::client::{Client, State};
 const NOBODY: u32 = u32::MAX;
 
 /// The clients of one shard.
+#[derive(Default)]
 pub struct Directory {
     /// Each client is boxed, so that a free slot takes little memory. A paged table would cost more instructions per
     /// message.
@@ -54,16 +55,7 @@ impl IndexMut<u32> for Directory {
 impl Directory {
     /// An empty directory; `seed` decides how it hashes client ids.
     pub(crate) fn new(seed: u64) -> Directory {
-        Directory {
-            clients: Slab::new(),
-            slot_end: 0,
-            ids: SplitTable::new(),
-            hasher: FixedState::with_seed(seed),
-            conns: Vec::new(),
-            timers: Timers::default(),
-            last_serial: 0,
-            connected: 0,
-        }
+        Directory { hasher: FixedState::with_seed(seed), ..Default::default() }
     }
 
     /// Frees the memory that is left over from a peak in the number of clients.

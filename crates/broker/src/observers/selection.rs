@@ -192,9 +192,7 @@ impl Selection {
             table.matches(topic, |_, entries| entries.iter().for_each(&mut found));
         }
     }
-}
 
-impl Selection {
     /// Sets which events the present participants report to observers. A driver calls it before each turn.
     pub fn apply_to(&self, replicas: &mut Replicas) {
         let wanted = WantedEvents {

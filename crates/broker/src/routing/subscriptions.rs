@@ -431,7 +431,7 @@ impl Subscriptions {
     }
 
     /// Everything that was announced to other destinations: plain filters, and shared groups with their member counts.
-    pub(crate) fn announced_interest(&self) -> (Vec<&str>, Vec<(String, GroupCount)>) {
+    pub fn announced_interest(&self) -> (Vec<&str>, Vec<(String, GroupCount)>) {
         let has_plain = |targets: &[Target]| targets.iter().any(|t| t.group().is_none());
         let plain = self.index.iter().filter(|(_, _, targets)| has_plain(targets)).map(|(_, f, _)| f);
         let groups = self.groups.iter().map(|g| (g.key(), g.member_counts(self.rules.connected_first)));
@@ -439,6 +439,7 @@ impl Subscriptions {
     }
 
     /// The plain filters that were announced with [`InterestChange::AddQos0`].
+    #[cfg(test)]
     pub(crate) fn qos0_only_filters(&self) -> Vec<&str> {
         let all = self.index.iter().filter(|(id, ..)| self.served.get(&id.0).is_some_and(|it| it.is_qos0_only));
         all.map(|(_, filter, _)| filter).collect()
@@ -468,6 +469,7 @@ impl Subscriptions {
     }
 
     /// True if a persistent session has this subscription with QoS 1 or 2.
+    #[cfg(test)]
     pub(crate) fn is_persistent(&self, subscription: Subscription) -> bool {
         self.persistent.contains_key(&subscription.key())
     }

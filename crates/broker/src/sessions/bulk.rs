@@ -31,7 +31,7 @@ impl Shard {
         self.publish_held_wills(Now(u64::MAX), now, fx);
         // Send the pending Raft requests now, so that the Raft log does not keep wills that were just published or dropped.
         self.sessions.outbox.remove_ended_will_copies(true);
-        self.sessions.outbox.mark_urgent(self.sessions.outbox.session_groups());
+        self.sessions.outbox.mark_urgent(self.sessions.outbox.groups());
         let end = SessionChange::Terminated(ConnectionEndCause::Stopping.name());
         for slot in slots {
             if self.clients.get(slot).is_some_and(|client| !client.is_stored()) {

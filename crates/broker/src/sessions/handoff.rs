@@ -127,13 +127,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         // Renew the ownership claim, because the client may have connected to a third node between its two connections here.
-        self.sessions.registry.renew_claim_at(
-            slot,
-            pending.backdate(fx.next_stamp(), fx.epoch(), now),
-            &mut self.clients,
-            &self.settings,
-            fx,
-        );
+        let since = pending.backdate(fx.next_stamp(), fx.epoch(), now);
+        self.sessions.registry.renew_claim_at(slot, since, &mut self.clients, &self.settings, fx);
         let (conn, client) = (pending.conn, &mut self.clients[slot]);
         let Some(Transit::Fetching(fetching)) = client.state.transit_mut() else { return };
         let last = fetching.waiting.replace(WaitingConn { pending, since: client.stamp });

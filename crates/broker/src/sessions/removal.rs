@@ -6,8 +6,7 @@ use mqtt::{Now, QoS, Reason};
 
 use super::queue_view::inflight;
 use crate::clients::client::{Client, State};
-use crate::sessions::Changed;
-use crate::sessions::ShardSessions;
+use crate::sessions::{Changed, ShardSessions};
 use crate::{Directory, Effects, Shard};
 
 /// Number of removals that a shard remembers.

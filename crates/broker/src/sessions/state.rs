@@ -20,6 +20,7 @@ use crate::sessions::quorum::relay_state::ShardRelays;
 use crate::sessions::will_rights::checks::WillChecks;
 
 /// The state of `quorum`, `local` and the handoff in one shard, apart from the state of each client.
+#[derive(Default)]
 pub(crate) struct ShardSessions {
     pub(super) outbox: RaftOutbox,
     pub(super) relays: ShardRelays,
@@ -47,21 +48,9 @@ impl ShardSessions {
     /// `seed` decides how the claims of peers are hashed.
     pub(crate) fn new(seed: u64) -> ShardSessions {
         ShardSessions {
-            outbox: RaftOutbox::default(),
-            relays: ShardRelays::default(),
-            session_log: SessionLog::default(),
             registry: ClaimRegistry::new(seed),
             published_wills: PublishedWills::new(seed),
-            dedup: MigrationDedup::default(),
-            pushes: SessionPush::default(),
-            held_wills: HeldWills::default(),
-            will_checks: WillChecks::default(),
-            owner_checks: OwnerChecks::default(),
-            unreported_bytes: BTreeMap::new(),
-            spared: BTreeMap::new(),
-            size_cap: (SizeCap::default(), Now(0)),
-            given_up: Default::default(),
-            eviction_order: Vec::new(),
+            ..Default::default()
         }
     }
 

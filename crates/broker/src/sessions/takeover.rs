@@ -116,13 +116,8 @@ impl Shard {
 
     /// Resumes a session that this node has kept.
     fn resume_session(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
-        self.sessions.registry.renew_claim_at(
-            slot,
-            pending.backdate(fx.next_stamp(), fx.epoch(), now),
-            &mut self.clients,
-            &self.settings,
-            fx,
-        );
+        let since = pending.backdate(fx.next_stamp(), fx.epoch(), now);
+        self.sessions.registry.renew_claim_at(slot, since, &mut self.clients, &self.settings, fx);
         self.clients.report_session(slot, SessionChange::TakenOver, &self.subscriptions, fx);
         let client = &mut self.clients[slot];
         let inflight = match &mut client.state {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use model::access::CachedAnswer;
 use model::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
-use model::routing::routes::{GroupCount, split_shared_filter};
+use model::routing::routes::split_shared_filter;
 use model::{
     ClientIdentity, ClientInfo, ClientListFields, ConnId, ConnectionEndCause, Drops, SessionChange, SubscriptionInfo,
 };
@@ -99,12 +99,6 @@ impl Subscriptions {
     /// A version that changes whenever the result of `Directory::filter_page` may change.
     pub fn filters_version(&self) -> u64 {
         self.index.version()
-    }
-
-    /// Returns all that this shard has announced by [`crate::PeerEffects::interest_changed`]: plain filters, and groups with their
-    /// member counts. A driver uses it to rebuild its tables.
-    pub fn announced_routes(&self) -> (Vec<&str>, Vec<(String, GroupCount)>) {
-        self.announced_interest()
     }
 }
 

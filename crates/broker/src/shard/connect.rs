@@ -44,14 +44,8 @@ impl Shard {
         if client.will.is_some() {
             self.drop_will_denied_by_attributes(slot, now, fx);
         }
-        self.sessions.set_expiry(
-            slot,
-            pending.expiry_secs(),
-            &mut self.clients,
-            &mut self.subscriptions,
-            &self.settings,
-            fx,
-        );
+        let secs = pending.expiry_secs();
+        self.sessions.set_expiry(slot, secs, &mut self.clients, &mut self.subscriptions, &self.settings, fx);
         let subscriptions = self.clients[slot].subscriptions().len();
         if is_present {
             self.end_barred_subscriptions(slot, fx);
@@ -70,13 +64,8 @@ impl Shard {
             }
         }
         if is_present && !pending.assigned_filters.is_empty() {
-            self.subscriptions.assign_filters(
-                slot,
-                &pending.assigned_filters,
-                &mut self.clients,
-                &mut self.sessions,
-                fx,
-            );
+            let filters = &pending.assigned_filters;
+            self.subscriptions.assign_filters(slot, filters, &mut self.clients, &mut self.sessions, fx);
         }
         let is_whole = self.clients[slot].subscriptions().len() == subscriptions;
         let rights = if is_whole { SessionRights::Kept } else { SessionRights::Reduced };

@@ -96,12 +96,8 @@ impl Shard {
         if let State::Connected { session, .. } = &mut self.clients[slot].state {
             session.close(reason, fx.out(conn));
         }
-        self.reporter().record_drops(
-            Some(slot),
-            (reason == Reason::PacketTooLarge).into(),
-            DropReason::PacketTooLarge,
-            fx,
-        );
+        let too_large = (reason == Reason::PacketTooLarge).into();
+        self.reporter().record_drops(Some(slot), too_large, DropReason::PacketTooLarge, fx);
         self.end_connection(slot, ConnectionEndCause::Refused(reason), now, fx);
     }
 

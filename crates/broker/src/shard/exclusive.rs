@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use mqtt::Properties;
 
-use crate::clients::pending::PendingAnswers;
-use crate::clients::pending::{ExclusiveSubscribe, PendingAction};
+use crate::clients::pending::{ExclusiveSubscribe, PendingAction, PendingAnswers};
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::Changed;
 use crate::{Directory, Effects, Event, Profile, Shard, Ticket};

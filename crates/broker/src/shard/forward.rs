@@ -14,7 +14,6 @@ use super::deliver::MessageOrigin;
 use super::retained_wills::is_outdated_will;
 use super::send_frames::RemotePicks;
 use crate::routing::lookup::ShardTargetCache;
-use crate::routing::subscriptions::Subscriptions;
 use crate::{Effects, EventKind, Shard};
 
 impl Shard {
@@ -145,13 +144,6 @@ impl Shard {
             }
         }
         self.send_frames((message, cache), frame.head, siblings, &groups, &picks, fx);
-    }
-}
-
-impl Subscriptions {
-    /// The plain filters of `Subscriptions::announced_routes` for which this shard wants only QoS 0 messages directly.
-    pub fn qos0_only_routes(&self) -> Vec<&str> {
-        self.qos0_only_filters()
     }
 }
 

@@ -57,6 +57,17 @@ impl AclCheck<'_> {
                 && !self.subscriptions.is_topic_assigned(slot, client, topic, via)
         })
     }
+
+    /// True if a gateway's client may not read the one topic of a filter. A gateway may answer such a request with a value
+    /// that it has stored itself, and which passes no delivery.
+    pub(super) fn denies_gateway_read(&mut self, slot: u32, filter: &str, qos: QoS, fx: &impl Effects) -> bool {
+        let client = &mut self.clients[slot];
+        if client.info.listener.gateway.is_none() || has_wildcard(filter) {
+            return false;
+        }
+        let topic = [client.mountpoint(), filter].concat();
+        self.permissions.denies_delivery(client, self.subscriptions, &topic, qos as u8, fx.epoch())
+    }
 }
 
 impl Reporter<'_> {
@@ -73,18 +84,5 @@ impl Permissions {
         matches!(filter, ParsedFilter::Shared { .. })
             && client.zone.checks_deliveries()
             && self.denies_all_of(client, filter.filter(), qos)
-    }
-}
-
-impl AclCheck<'_> {
-    /// True if a gateway's client may not read the one topic of a filter. A gateway may answer such a request with a value
-    /// that it has stored itself, and which passes no delivery.
-    pub(super) fn denies_gateway_read(&mut self, slot: u32, filter: &str, qos: QoS, fx: &impl Effects) -> bool {
-        let client = &mut self.clients[slot];
-        if client.info.listener.gateway.is_none() || has_wildcard(filter) {
-            return false;
-        }
-        let topic = [client.mountpoint(), filter].concat();
-        self.permissions.denies_delivery(client, self.subscriptions, &topic, qos as u8, fx.epoch())
     }
 }

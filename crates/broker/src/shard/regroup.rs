@@ -11,8 +11,7 @@ use super::send_frames::RemotePicks;
 use crate::clients::mailbox::QueuedMessage;
 use crate::routing::group_backlog::GroupBacklog;
 use crate::routing::subscriptions::Subscriptions;
-use crate::sessions::Changed;
-use crate::sessions::ShardSessions;
+use crate::sessions::{Changed, ShardSessions};
 use crate::{Directory, Effects, Shard};
 
 impl Shard {

@@ -14,10 +14,8 @@ use mqtt::{Now, Properties, Reason, Version};
 use streams::catalog::plain_spelling;
 
 use crate::clients::client::{Client, State};
-use crate::clients::pending::PendingAnswers;
-use crate::clients::pending::{ExclusiveFilter, ExclusiveSubscribe, PendingAction};
-use crate::routing::subscriptions::AddOutcome;
-use crate::routing::subscriptions::Subscriptions;
+use crate::clients::pending::{ExclusiveFilter, ExclusiveSubscribe, PendingAction, PendingAnswers};
+use crate::routing::subscriptions::{AddOutcome, Subscriptions};
 use crate::sessions::{Changed, HeldAnswer};
 use crate::shard::access::AclCheck;
 use crate::{
@@ -430,17 +428,6 @@ impl Subscriptions {
         let key = self.subscription_key(group.as_deref(), &filter);
         let own = clients[slot].subscriptions.as_ref();
         key.zip(own).is_some_and(|(key, own)| own.find(key).is_some())
-    }
-
-    /// The sorted QoS 1 and 2 filters of persistent sessions, including shared ones. The driver restores its tables from
-    /// them.
-    pub fn persistent_filters(&self, clients: &Directory) -> Vec<String> {
-        let all = clients.iter().flat_map(|(_, client)| client.subscriptions());
-        let persistent = all.filter(|s| self.is_persistent(**s));
-        let mut filters: Vec<String> = persistent.map(|s| self.filter_text(*s)).collect();
-        filters.sort();
-        filters.dedup();
-        filters
     }
 }
 

@@ -13,8 +13,7 @@ use streams::catalog::plain_spelling;
 use super::subscribe::filter_for_event;
 use crate::clients::client::State;
 use crate::routing::subscriptions::Subscriptions;
-use crate::sessions::ShardSessions;
-use crate::sessions::{Changed, HeldAnswer};
+use crate::sessions::{Changed, HeldAnswer, ShardSessions};
 use crate::{Directory, Effects, Event, EventKind, Profile, Shard};
 
 impl Shard {

@@ -7,8 +7,7 @@ use model::ConnId;
 
 use crate::clients::client::State;
 use crate::routing::subscriptions::Subscriptions;
-use crate::sessions::Changed;
-use crate::sessions::ShardSessions;
+use crate::sessions::{Changed, ShardSessions};
 use crate::{Directory, Effects, Shard};
 
 impl Shard {
@@ -28,12 +27,8 @@ impl Shard {
             let has_other_queue = queue(&client.zone) != queue(&zone) && client.info.listener.gateway.is_none();
             self.subscriptions.change_zone(slot, zone, &mut self.clients, &mut self.sessions);
             if has_other_queue {
-                self.sessions.session_changed(
-                    slot,
-                    Changed::Expiry(self.clients[slot].expiry),
-                    &mut self.clients,
-                    &self.subscriptions,
-                );
+                let changed = Changed::Expiry(self.clients[slot].expiry);
+                self.sessions.session_changed(slot, changed, &mut self.clients, &self.subscriptions);
             }
             if has_other_window {
                 self.send_queued(slot, fx);

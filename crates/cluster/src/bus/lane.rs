@@ -112,8 +112,9 @@ pub struct Stats {
     pub connections: u64,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum ConnectionState {
+    #[default]
     Down,
     /// The other side's [`RESUME`] has not arrived yet; frames wait.
     Resuming,
@@ -121,7 +122,7 @@ enum ConnectionState {
 }
 
 /// One end of a lane. It outlives its connections.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Lane {
     limits: LaneLimits,
     /// The session id of this end of the lane. When it changes, the other side drops its state of the lane.
@@ -162,30 +163,7 @@ impl Lane {
     /// Creates a lane to one peer. The epoch must differ from that of any earlier end of this lane. The incarnation of
     /// the process suffices if the lane lives as long as the process.
     pub fn new(epoch: u64, limits: LaneLimits) -> Self {
-        Self {
-            limits,
-            epoch,
-            peer_epoch: None,
-            peer_incarnation: 0,
-            connection: ConnectionState::Down,
-            greeting: Vec::new(),
-            greeting_written: 0,
-            buffer: FrameQueue::default(),
-            start: 0,
-            written: 0,
-            edge: 0,
-            ack: Vec::new(),
-            ack_written: 0,
-            first: 0,
-            next: 0,
-            received: 0,
-            acknowledged: 0,
-            unacknowledged_bytes: 0,
-            ack_at: None,
-            started: false,
-            partial: Vec::new(),
-            stats: Stats::default(),
-        }
+        Self { limits, epoch, ..Default::default() }
     }
 
     /// A connection is established and its handshake is complete.

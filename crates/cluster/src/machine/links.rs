@@ -6,8 +6,7 @@ use rand::RngExt;
 
 use super::peer::{Link, Peer};
 use super::*;
-use crate::bus::handshake;
-use crate::bus::{CROSSING, should_replace_connection};
+use crate::bus::{CROSSING, handshake, should_replace_connection};
 
 /// The first and the longest pause between two dials, in milliseconds.
 const PAUSE_MIN: u64 = 200;

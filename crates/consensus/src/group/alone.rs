@@ -40,7 +40,7 @@ impl<M: Machine, T> Group<M, T> {
         debug_assert!(!self.setup.is_placed, "placed groups never continue alone");
         let (has_waiting, has_begun) =
             (self.proposals.has_client_proposals(), self.proposals.is_first_proposal_applied());
-        self.create_next_generation(Some(without), now);
+        self.create_generation_above(0, Some(without), now);
         self.machine.begin_fork(self.setup.node < without);
         self.lineage.usage = if has_waiting {
             Usage::Served

@@ -110,7 +110,7 @@ impl<M: Machine, T> Group<M, T> {
         if let Some(gone) = gone.filter(|_| is_last || is_over) {
             // A single node that was renamed has a new identity, but still has all its records.
             let is_renamed = self.peers.is_empty() && self.was_only_copy;
-            self.create_next_generation(None, now);
+            self.create_generation_above(0, None, now);
             self.lineage.usage = Usage::Served;
             self.out.push(Effect::Event(if is_renamed {
                 Event::Founded
@@ -150,12 +150,8 @@ impl<M: Machine, T> Group<M, T> {
         self.out.push(Effect::Event(Event::Recovered { gone, is_empty: true }));
     }
 
-    /// Creates the next generation of the Raft log, with all entries of the current generation.
-    pub(super) fn create_next_generation(&mut self, without: Option<NodeKey>, now: Now) {
-        self.create_generation_above(0, without, now);
-    }
-
-    /// Creates the next generation of the Raft log, with a generation number that is also higher than `other`.
+    /// Creates the next generation of the Raft log, with all entries of the current one, and a number that is also
+    /// higher than `other`.
     pub(super) fn create_generation_above(&mut self, other: u32, without: Option<NodeKey>, now: Now) {
         let Some(engine) = &self.engine else { return };
         let (group, last) = (engine.group, engine.last_entry_id());

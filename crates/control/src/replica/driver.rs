@@ -8,13 +8,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::QueueLimitSource;
-use broker::Selection;
 use broker::replica::{
     BufferAnswer, DelayedCopyAnswer, DivisionRefusal, LayoutChange, Notices, ParticipantTurn, ReadRuleSource,
     Recoveries, Replicas, ReplicasOutput, RequestBatch, SessionGroup,
 };
 use broker::routing::routes::Destination;
+use broker::{QueueLimitSource, Selection};
 use cluster::NodeId;
 use config::Zones;
 use consensus::{Bytes, Capacity, Effect, Event, Fork, MemberState, NodeKey, Now, Setup, StopRisk, Uptime};

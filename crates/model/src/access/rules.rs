@@ -108,6 +108,58 @@ impl Topics {
             None => Topics::Filter(text.to_owned()),
         }
     }
+
+    /// True if a rule for these topics and operations decides about a topic or filter. See [`Denials`].
+    #[inline]
+    pub fn matches(&self, client: &AclSubject<'_>, topic: &str, verdict: Verdict, operations: Operations) -> bool {
+        let covers = |topic| self.matches_topic(client, topic, verdict);
+        // No SUBSCRIBE is checked against a rule for deliveries.
+        let is_left_to_subscribe = |is_whole| operations != Operations::Receive && is_whole;
+        match (client.denials, verdict) {
+            (Denials::Partial, _) => verdict == Verdict::Deny && !is_left_to_subscribe(self.has_no_wider_filter()),
+            (Denials::Covering, _) | (_, Verdict::Allow) => covers(topic),
+            (Denials::Within(granted), _) if is_left_to_subscribe(self.has_no_wider_filter() || covers(granted)) => {
+                false
+            }
+            (Denials::Within(_) | Denials::Overlapping, _) => covers(topic) || self.overlaps(client, topic),
+        }
+    }
+
+    /// True if all of these topics begin with `$`.
+    pub fn are_reserved(&self) -> bool {
+        matches!(self, Topics::Filter(text) | Topics::Exact(text) if is_reserved(text))
+    }
+
+    /// True if a denial of these topics refuses each SUBSCRIBE that could get one of them.
+    fn has_no_wider_filter(&self) -> bool {
+        match self {
+            Topics::All => true,
+            Topics::Filter(filter) => ["#", "+/#", "$SYS/#"].contains(&filter.as_str()),
+            Topics::Exact(text) => has_wildcard(text),
+        }
+    }
+
+    /// True if a denial of these topics shares a topic with a filter that has wildcards.
+    #[inline(never)]
+    fn overlaps(&self, client: &AclSubject<'_>, filter: &str) -> bool {
+        let own = match self {
+            _ if !has_wildcard(filter) => None,
+            Topics::All => return true,
+            Topics::Filter(own) => resolve_filter(own, client, Verdict::Deny).and_then(|it| String::from_utf8(it).ok()),
+            Topics::Exact(text) => (!has_wildcard(text)).then(|| text.clone()),
+        };
+        own.is_some_and(|own| {
+            own.starts_with('$') == filter.starts_with('$') && shared_topic(&own, filter, 0).is_some()
+        })
+    }
+
+    fn matches_topic(&self, client: &AclSubject<'_>, topic: &str, verdict: Verdict) -> bool {
+        match self {
+            Topics::All => true,
+            Topics::Exact(text) => text == topic,
+            Topics::Filter(filter) => filter_covers(filter, topic, client, verdict),
+        }
+    }
 }
 
 impl Conditions {
@@ -251,60 +303,6 @@ fn is_in_network(peer: IpAddr, address: IpAddr, bits: u8) -> bool {
             differ.leading_zeros() >= u32::from(bits)
         }
         _ => false,
-    }
-}
-
-impl Topics {
-    /// True if a rule for these topics and operations decides about a topic or filter. See [`Denials`].
-    #[inline]
-    pub fn matches(&self, client: &AclSubject<'_>, topic: &str, verdict: Verdict, operations: Operations) -> bool {
-        let covers = |topic| self.matches_topic(client, topic, verdict);
-        // No SUBSCRIBE is checked against a rule for deliveries.
-        let is_left_to_subscribe = |is_whole| operations != Operations::Receive && is_whole;
-        match (client.denials, verdict) {
-            (Denials::Partial, _) => verdict == Verdict::Deny && !is_left_to_subscribe(self.has_no_wider_filter()),
-            (Denials::Covering, _) | (_, Verdict::Allow) => covers(topic),
-            (Denials::Within(granted), _) if is_left_to_subscribe(self.has_no_wider_filter() || covers(granted)) => {
-                false
-            }
-            (Denials::Within(_) | Denials::Overlapping, _) => covers(topic) || self.overlaps(client, topic),
-        }
-    }
-
-    /// True if all of these topics begin with `$`.
-    pub fn are_reserved(&self) -> bool {
-        matches!(self, Topics::Filter(text) | Topics::Exact(text) if is_reserved(text))
-    }
-
-    /// True if a denial of these topics refuses each SUBSCRIBE that could get one of them.
-    fn has_no_wider_filter(&self) -> bool {
-        match self {
-            Topics::All => true,
-            Topics::Filter(filter) => ["#", "+/#", "$SYS/#"].contains(&filter.as_str()),
-            Topics::Exact(text) => has_wildcard(text),
-        }
-    }
-
-    /// True if a denial of these topics shares a topic with a filter that has wildcards.
-    #[inline(never)]
-    fn overlaps(&self, client: &AclSubject<'_>, filter: &str) -> bool {
-        let own = match self {
-            _ if !has_wildcard(filter) => None,
-            Topics::All => return true,
-            Topics::Filter(own) => resolve_filter(own, client, Verdict::Deny).and_then(|it| String::from_utf8(it).ok()),
-            Topics::Exact(text) => (!has_wildcard(text)).then(|| text.clone()),
-        };
-        own.is_some_and(|own| {
-            own.starts_with('$') == filter.starts_with('$') && shared_topic(&own, filter, 0).is_some()
-        })
-    }
-
-    fn matches_topic(&self, client: &AclSubject<'_>, topic: &str, verdict: Verdict) -> bool {
-        match self {
-            Topics::All => true,
-            Topics::Exact(text) => text == topic,
-            Topics::Filter(filter) => filter_covers(filter, topic, client, verdict),
-        }
     }
 }
 

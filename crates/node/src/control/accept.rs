@@ -105,15 +105,8 @@ async fn handshake_incoming(
             if peer.rank().precedes(local.rank()) && !peer.standing.stays_out {
                 discovery.start_round();
             }
-            probe::answer_probe(
-                PeerConnection { peer, address, wire, rest },
-                settings.clone(),
-                local,
-                clock,
-                discovery,
-                control,
-            )
-            .await;
+            let connection = PeerConnection { peer, address, wire, rest };
+            probe::answer_probe(connection, settings.clone(), local, clock, discovery, control).await;
             None
         }
     }

@@ -27,7 +27,6 @@ mod upgrade_check;
 mod wipe;
 pub(crate) mod wire;
 
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -327,9 +326,4 @@ impl Control {
     pub fn alarms(&mut self) -> &mut Alarms {
         &mut self.alarms
     }
-}
-
-/// Opens the listening socket for other nodes.
-pub fn bind_cluster_listener(address: std::net::SocketAddr) -> io::Result<std::net::TcpListener> {
-    net::listen::bind_exclusive(address)
 }

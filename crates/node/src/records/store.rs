@@ -189,11 +189,7 @@ impl RecordStore {
     /// Deletes all records, on disk too.
     pub(crate) fn wipe(&mut self) {
         for key in std::mem::take(&mut self.records).into_keys() {
-            self.disk.write(RecordWrite {
-                space: self.space.clone(),
-                change: disk::Change::Remove { key: (*key).into() },
-                done: None,
-            });
+            self.write(disk::Change::Remove { key: (*key).into() });
         }
         (self.removed, self.removed_by_clients) = Default::default();
         self.buckets = BucketDigests::default();
@@ -216,6 +212,10 @@ impl RecordStore {
     /// Returns all records except those that clients cause, and the digests of passwords.
     fn operator_records(&self) -> impl Iterator<Item = (&Bytes, &Record)> {
         self.records.iter().filter(|(key, _)| self.has_lasting_tombstone(key))
+    }
+
+    fn write(&self, change: disk::Change) {
+        self.disk.write(RecordWrite { space: self.space.clone(), change, done: None });
     }
 
     fn tombstones_of(&mut self, key: &[u8]) -> &mut Tombstones {
@@ -275,8 +275,7 @@ impl Records for RecordStore {
         }
         self.insert(key, stamp, value);
         let value = [&stamp.encode()[..], value.unwrap_or_default()].concat();
-        let change = disk::Change::Put { key: key.into(), value: value.into() };
-        self.disk.write(RecordWrite { space: self.space.clone(), change, done: None });
+        self.write(disk::Change::Put { key: key.into(), value: value.into() });
     }
 
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Stamp, Option<&[u8]>)) {
@@ -300,8 +299,7 @@ impl Records for RecordStore {
             if value.is_some() {
                 self.buckets.remove(key, stamp);
             }
-            let change = disk::Change::Remove { key: key.into() };
-            self.disk.write(RecordWrite { space: self.space.clone(), change, done: None });
+            self.write(disk::Change::Remove { key: key.into() });
         }
     }
 

@@ -11,10 +11,9 @@ use mqtt::packet::{Connect, ConnectError, OwnedConnect, kind};
 use mqtt::session::{OutputBuffer, packet_bytes_max, refuse_connect};
 use mqtt::{Reason, Version, frame_for_version, tenant};
 
-use super::SharedNodeState;
-use super::login_facts;
 use super::message::home_shard_index;
 use super::pending::{AcceptedLogin, Login, PendingConnection};
+use super::{SharedNodeState, login_facts};
 use crate::listener::Listener;
 
 /// The outcome of the admission check for a client that is not refused.

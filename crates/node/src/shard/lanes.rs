@@ -39,6 +39,7 @@ const PEER_LANES_MAX: usize = 256;
 const PEER_UNFINISHED_MAX: usize = 64 << 20;
 
 /// All data lanes of a shard.
+#[derive(Default)]
 pub struct Lanes {
     lanes: slab::Slab<DataLane>,
     /// For each peer slot, the index of the outgoing data lane to that peer.
@@ -119,19 +120,7 @@ impl ReceivedFrames {
 
 impl Lanes {
     pub fn new(first_token: usize) -> Lanes {
-        Lanes {
-            lanes: slab::Slab::new(),
-            out: Vec::new(),
-            first_token,
-            buffer: Vec::new(),
-            flush_queries: Vec::new(),
-            is_full: false,
-            blocked: None,
-            bytes: LaneBytes::default(),
-            replica_frames: Vec::new(),
-            orphans: Vec::new(),
-            dropped: LaneDropCounts::default(),
-        }
+        Lanes { first_token, ..Default::default() }
     }
 
     /// Queues a frame for a peer. Returns false if there is no lane, or no capacity in it.

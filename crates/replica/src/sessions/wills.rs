@@ -48,6 +48,7 @@ pub(crate) enum WillRecord {
     Published(NodeKey, u64),
 }
 
+#[derive(Default)]
 pub(crate) struct ReplicatedWills {
     pub copies: PagedMap<u8, Arc<str>, WillCopy>,
     pub count: usize,

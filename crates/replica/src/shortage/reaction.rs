@@ -228,12 +228,8 @@ impl Replica {
     /// A guest does this too, by the statuses of the replicas.
     fn notify_disk_share(&mut self, now: Now) {
         let backlogs = self.shortages.backlogs.as_ref();
-        let share = DiskShare::new(
-            self.group.disk_above_reserve(now),
-            self.group.disk_reserve(),
-            self.shards_in_cluster(),
-            backlogs,
-        );
+        let free = self.group.disk_above_reserve(now);
+        let share = DiskShare::new(free, self.group.disk_reserve(), self.shards_in_cluster(), backlogs);
         if self.shortages.disk_share != share {
             self.group.machine_mut().notify_all_shards(|| Notice::DiskShare(share.clone()));
             self.shortages.disk_share = share;

@@ -9,7 +9,7 @@ use config::Settings;
 use discovery::epmd::{self, Registration};
 
 use super::settings::bus_settings;
-use node::control::{self, BusSettings};
+use node::control::BusSettings;
 use node::listeners::Listeners;
 use node::ready::StartError;
 
@@ -46,7 +46,7 @@ fn bind_for_peers(settings: &Settings) -> Result<TcpListener, StartError> {
         if settings.cluster.proto_dist == config::ProtoDist::Inet6Tcp && address.ip().is_unspecified() {
             address.set_ip(IpAddr::V6(Ipv6Addr::UNSPECIFIED));
         }
-        match control::bind_cluster_listener(address) {
+        match net::listen::bind_exclusive(address) {
             Ok(socket) => return Ok(socket),
             Err(e) if e.kind() == std::io::ErrorKind::AddrInUse => {
                 last = address.port();

@@ -19,7 +19,7 @@ impl World {
         let Some(process) = &self.hosts[host].process else { return };
         let (mut receipts, shard) =
             (process.tasks.handle.life().receipts.borrow_mut(), |n: usize| &process.workers[n].shard);
-        receipts.retain(|(n, batch, _)| !batch.is_some_and(|batch| shard(*n).raft_log().is_batch_lost(batch)));
+        receipts.retain(|(n, batch, _)| !batch.is_some_and(|batch| shard(*n).raft_log().is_lost(batch)));
         let confirmed = receipts
             .extract_if(.., |(n, batch, _)| batch.is_none_or(|it| shard(*n).raft_log().is_committed_for_all(it)));
         confirmed.for_each(|(.., reply)| _ = reply.send(()));

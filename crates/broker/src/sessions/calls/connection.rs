@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use model::timing::replica::RETURN_SECS;
-use model::will_time::ConnectionEnd;
-use model::will_time::writer_node;
+use model::will_time::{ConnectionEnd, writer_node};
 use model::{ConnId, ConnectionEndCause, SessionChange};
 use mqtt::packet::Disconnect;
 use mqtt::{Now, Reason};
@@ -170,13 +169,8 @@ impl Shard {
             arriving.abandon(&client.id, client.stamp, fx);
         }
         if let Some(will) = &will {
-            self.publish_will(
-                will,
-                (&client.id, client.stamp),
-                self.subscriptions.will_owner_for_events(will, &client),
-                now,
-                fx,
-            );
+            let owner = self.subscriptions.will_owner_for_events(will, &client);
+            self.publish_will(will, (&client.id, client.stamp), owner, now, fx);
         }
         if self.sessions.outbox.releasing.is_empty() || !self.sessions.outbox.releasing.contains_key(&client.id) {
             claim(&self.settings, &client.id, None, fx);
@@ -225,13 +219,8 @@ impl Shard {
             kept.will_at = None;
             if let Some(will) = self.take_allowed_will(slot, now, now, fx) {
                 let client = &self.clients[slot];
-                self.publish_will(
-                    &will,
-                    (&client.id.clone(), client.stamp),
-                    self.subscriptions.will_owner_for_events(&will, client),
-                    now,
-                    fx,
-                );
+                let owner = self.subscriptions.will_owner_for_events(&will, client);
+                self.publish_will(&will, (&client.id.clone(), client.stamp), owner, now, fx);
             }
         }
         let State::Disconnected(kept) = &self.clients[slot].state else { return };

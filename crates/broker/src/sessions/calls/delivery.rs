@@ -177,6 +177,23 @@ impl ShardSessions {
         }
         client.mailbox.push_unchecked(queued);
     }
+
+    /// True if destinations with only replicated subscribers do not need this message, as the Raft log delivers it. They
+    /// still get a retained message for their store, and any message while a trace follows messages across nodes. They get
+    /// all messages while sessions move back into memory, whatever their routes say so far.
+    #[inline]
+    pub(crate) fn skips_qos0_routes(
+        &self,
+        message: &MessageRef<'_>,
+        is_retained: bool,
+        subscriptions: &Subscriptions,
+    ) -> bool {
+        message.qos > QoS::AtMostOnce
+            && !is_retained
+            && !self.outbox.is_switching_back()
+            && !subscriptions.wants_event(EventKind::Arrived)
+            && !subscriptions.wants_event(EventKind::Matched)
+    }
 }
 
 impl Shard {
@@ -231,24 +248,5 @@ impl Shard {
         if self.clients[slot].is_replicated() {
             self.feed_mailbox(slot, fx);
         }
-    }
-}
-
-impl ShardSessions {
-    /// True if destinations with only replicated subscribers do not need this message, as the Raft log delivers it. They
-    /// still get a retained message for their store, and any message while a trace follows messages across nodes. They get
-    /// all messages while sessions move back into memory, whatever their routes say so far.
-    #[inline]
-    pub(crate) fn skips_qos0_routes(
-        &self,
-        message: &MessageRef<'_>,
-        is_retained: bool,
-        subscriptions: &Subscriptions,
-    ) -> bool {
-        message.qos > QoS::AtMostOnce
-            && !is_retained
-            && !self.outbox.is_switching_back()
-            && !subscriptions.wants_event(EventKind::Arrived)
-            && !subscriptions.wants_event(EventKind::Matched)
     }
 }

@@ -155,6 +155,86 @@ impl ShardSessions {
             fx.holders_changed(HolderChange::Queued(destination, std::mem::take(bytes)));
         }
     }
+
+    /// Tracks a client's message for the Raft logs of `groups`. Returns true if it has QoS 0 and must go through them to stay in
+    /// order (ADR 0062). Also returns the groups for which the caller has to call `ShardSessions::hold_behind_relays`.
+    #[inline(always)]
+    pub(crate) fn track_logged_message(
+        &mut self,
+        slot: u32,
+        message: &MessageRef<'_>,
+        groups: SessionGroups,
+        trail: &mut RecentPublishes,
+        subscriptions: &Subscriptions,
+    ) -> (bool, SessionGroups) {
+        if self.outbox.is_divided() {
+            return self.relays.track_divided_message(slot, message, groups, trail, subscriptions, &mut self.outbox);
+        }
+        (self.outbox.needs_log_ordering(message, SessionGroups::UNDIVIDED, trail), SessionGroups::NONE)
+    }
+
+    /// Holds back the message that has just been dispatched, until the groups `behind` have its publisher's relayed messages.
+    #[cold]
+    pub(crate) fn hold_behind_relays(&mut self, behind: SessionGroups, trail: &mut RecentPublishes) {
+        self.relays.hold_staged_message(behind, trail, &mut self.outbox);
+    }
+
+    /// Puts the sink records of a QoS 2 message into the same proposal as its packet identifier. Otherwise a crash could keep the
+    /// identifier and lose the records, and the repeated message would run no rule. The publisher's group relays each record to
+    /// the group of its key. Later records of the connection are relayed too, to stay in order.
+    pub(crate) fn keep_records_with_packet_id(&mut self, publisher: Option<u32>, qos: QoS, source: &mut PublishSource) {
+        let outbox = &mut self.outbox;
+        source.recording.relayed_for = publisher.filter(|slot| {
+            outbox.is_divided()
+                && outbox
+                    .attachment_mut(*slot)
+                    .is_some_and(|own| qos == QoS::ExactlyOnce || own.record_targets.is_some())
+        });
+    }
+
+    /// Sends a follow-up of a QoS 2 message in one proposal with the packet identifier, for the same reason as its records.
+    /// Later follow-ups of the connection take the same way. The mark is from before the follow-up was dispatched.
+    pub(crate) fn keep_follow_up_with_packet_id(
+        &mut self,
+        mark: PublishMark,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+        source: &mut PublishSource,
+    ) {
+        let recording = &source.recording;
+        if let (Some(slot), PublishOrigin::Client(qos)) = (recording.relayed_for, recording.root) {
+            self.relay_follow_up(slot, qos, mark.0, clients, subscriptions, source);
+        }
+    }
+
+    /// Sends a retained QoS 2 message in one proposal with its packet identifier. A crash could otherwise keep the identifier and
+    /// lose the write to the store, and the repeated message would not be retained.
+    #[cold]
+    pub(crate) fn keep_retained_with_packet_id(&mut self, slot: u32, message: &Message, stamp: cluster::Stamp) {
+        let outbox = &mut self.outbox;
+        let group = outbox.attachment_mut(slot).map(|own| own.group);
+        if let Some(group) = group.filter(|group| !outbox.is_full((*group).into())) {
+            outbox.push_extension(group, &Extension::Retain(stamp.encode(), CheckedMessage(message.clone())));
+        }
+    }
+
+    /// Maximum number of messages of a burst whose topic the Raft log wants. `None` if they have to go one by one.
+    #[inline]
+    pub(crate) fn burst_capacity(
+        &self,
+        slot: u32,
+        first: &MessageRef<'_>,
+        targets: &Targets,
+        trail: &RecentPublishes,
+        clients: &Directory,
+    ) -> Option<usize> {
+        if first.qos > QoS::AtMostOnce {
+            let may_overtake = !trail.relayed.is_empty() && trail.may_have_topic(first.topic);
+            return Some(self.outbox.raft_burst_capacity(slot, first.topic, targets, clients))
+                .filter(|count| *count > 0 && !may_overtake);
+        }
+        (!targets.destinations.contains(&Destination::LOG) && !trail.may_have_topic(first.topic)).then_some(usize::MAX)
+    }
 }
 
 impl Shard {
@@ -262,88 +342,6 @@ impl Shard {
     pub(crate) fn end_log_ordering(&mut self, slot: u32, trail: &mut RecentPublishes, now: Now, fx: &mut impl Effects) {
         trail.has_ended = false;
         self.pause_after_publish(slot, trail.groups, now, fx);
-    }
-}
-
-impl ShardSessions {
-    /// Tracks a client's message for the Raft logs of `groups`. Returns true if it has QoS 0 and must go through them to stay in
-    /// order (ADR 0062). Also returns the groups for which the caller has to call `ShardSessions::hold_behind_relays`.
-    #[inline(always)]
-    pub(crate) fn track_logged_message(
-        &mut self,
-        slot: u32,
-        message: &MessageRef<'_>,
-        groups: SessionGroups,
-        trail: &mut RecentPublishes,
-        subscriptions: &Subscriptions,
-    ) -> (bool, SessionGroups) {
-        if self.outbox.is_divided() {
-            return self.relays.track_divided_message(slot, message, groups, trail, subscriptions, &mut self.outbox);
-        }
-        (self.outbox.needs_log_ordering(message, SessionGroups::UNDIVIDED, trail), SessionGroups::NONE)
-    }
-
-    /// Holds back the message that has just been dispatched, until the groups `behind` have its publisher's relayed messages.
-    #[cold]
-    pub(crate) fn hold_behind_relays(&mut self, behind: SessionGroups, trail: &mut RecentPublishes) {
-        self.relays.hold_staged_message(behind, trail, &mut self.outbox);
-    }
-
-    /// Puts the sink records of a QoS 2 message into the same proposal as its packet identifier. Otherwise a crash could keep the
-    /// identifier and lose the records, and the repeated message would run no rule. The publisher's group relays each record to
-    /// the group of its key. Later records of the connection are relayed too, to stay in order.
-    pub(crate) fn keep_records_with_packet_id(&mut self, publisher: Option<u32>, qos: QoS, source: &mut PublishSource) {
-        let outbox = &mut self.outbox;
-        source.recording.relayed_for = publisher.filter(|slot| {
-            outbox.is_divided()
-                && outbox
-                    .attachment_mut(*slot)
-                    .is_some_and(|own| qos == QoS::ExactlyOnce || own.record_targets.is_some())
-        });
-    }
-
-    /// Sends a follow-up of a QoS 2 message in one proposal with the packet identifier, for the same reason as its records.
-    /// Later follow-ups of the connection take the same way. The mark is from before the follow-up was dispatched.
-    pub(crate) fn keep_follow_up_with_packet_id(
-        &mut self,
-        mark: PublishMark,
-        clients: &Directory,
-        subscriptions: &Subscriptions,
-        source: &mut PublishSource,
-    ) {
-        let recording = &source.recording;
-        if let (Some(slot), PublishOrigin::Client(qos)) = (recording.relayed_for, recording.root) {
-            self.relay_follow_up(slot, qos, mark.0, clients, subscriptions, source);
-        }
-    }
-
-    /// Sends a retained QoS 2 message in one proposal with its packet identifier. A crash could otherwise keep the identifier and
-    /// lose the write to the store, and the repeated message would not be retained.
-    #[cold]
-    pub(crate) fn keep_retained_with_packet_id(&mut self, slot: u32, message: &Message, stamp: cluster::Stamp) {
-        let outbox = &mut self.outbox;
-        let group = outbox.attachment_mut(slot).map(|own| own.group);
-        if let Some(group) = group.filter(|group| !outbox.is_full((*group).into())) {
-            outbox.push_extension(group, &Extension::Retain(stamp.encode(), CheckedMessage(message.clone())));
-        }
-    }
-
-    /// Maximum number of messages of a burst whose topic the Raft log wants. `None` if they have to go one by one.
-    #[inline]
-    pub(crate) fn burst_capacity(
-        &self,
-        slot: u32,
-        first: &MessageRef<'_>,
-        targets: &Targets,
-        trail: &RecentPublishes,
-        clients: &Directory,
-    ) -> Option<usize> {
-        if first.qos > QoS::AtMostOnce {
-            let may_overtake = !trail.relayed.is_empty() && trail.may_have_topic(first.topic);
-            return Some(self.outbox.raft_burst_capacity(slot, first.topic, targets, clients))
-                .filter(|count| *count > 0 && !may_overtake);
-        }
-        (!targets.destinations.contains(&Destination::LOG) && !trail.may_have_topic(first.topic)).then_some(usize::MAX)
     }
 }
 

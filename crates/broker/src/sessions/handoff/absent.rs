@@ -67,13 +67,8 @@ impl ClaimRegistry {
         settings: &Settings,
         fx: &mut impl Effects,
     ) {
-        self.report_persistent_session_move(
-            client,
-            ClientIdHash::from_client_id(&client.id).session_key(),
-            true,
-            settings,
-            fx,
-        );
+        let key = ClientIdHash::from_client_id(&client.id).session_key();
+        self.report_persistent_session_move(client, key, true, settings, fx);
     }
 
     fn report_persistent_session_move(

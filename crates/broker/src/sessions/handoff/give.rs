@@ -9,16 +9,13 @@ use mqtt::{Now, Reason};
 
 use crate::clients::client::State;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::routing::publication_marks::PublicationMarks;
-use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::claims::claim;
-use crate::sessions::handoff::dedup::MigrationDedup;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::registry::{AbsenceReason, claim_for_pushed_session};
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{LeavingSession, LeavingStep, SessionRequest, Transit};
-use crate::{Directory, Effects, RouteSyncScope, Shard};
+use crate::{Effects, RouteSyncScope, Shard};
 
 /// Step 3: the old node gives the session.
 impl Shard {
@@ -55,14 +52,7 @@ impl Shard {
             }
             if leaving.request == request.request {
                 // The link was interrupted, and the new node repeats its request.
-                return self.sessions.dedup.send_session_snapshot(
-                    slot,
-                    request,
-                    &self.clients,
-                    &self.subscriptions,
-                    &self.publications,
-                    fx,
-                );
+                return send_session_snapshot(self, slot, request, fx);
             }
             if matches!(leaving.step, LeavingStep::Settled { .. }) {
                 // The requesting node got the session in an earlier handoff, and the session has ended there.
@@ -93,13 +83,8 @@ impl Shard {
         // After a network split, a session request may precede the client id claim, so reconcile the wills here too.
         self.sessions.reconcile_wills(request.from, client, request.stamp, &mut self.clients, fx);
         if self.clients[slot].is_connected() {
-            self.sessions.registry.stamp_will_end_before(
-                slot,
-                Some(request.stamp),
-                &mut self.clients,
-                &self.subscriptions,
-                fx,
-            );
+            let registry = &mut self.sessions.registry;
+            registry.stamp_will_end_before(slot, Some(request.stamp), &mut self.clients, &self.subscriptions, fx);
         }
         self.close_taken_over(
             slot,
@@ -141,14 +126,7 @@ impl Shard {
                 self.clients.report_session(slot, SessionChange::TakenOver, &self.subscriptions, fx);
                 // A session in memory moves without waiting for the Raft log, so its will is not late.
                 self.sessions.outbox.releasing.get_mut(client).into_iter().for_each(|it| it.has_will = false);
-                self.sessions.dedup.send_session_snapshot(
-                    slot,
-                    request,
-                    &self.clients,
-                    &self.subscriptions,
-                    &self.publications,
-                    fx,
-                );
+                send_session_snapshot(self, slot, request, fx);
                 self.clients.arm_timer(slot);
             }
             None => self.sessions.outbox.refuse_session(client, request, fx),
@@ -257,24 +235,11 @@ impl Shard {
     }
 }
 
-impl MigrationDedup {
-    fn send_session_snapshot(
-        &self,
-        slot: u32,
-        request: SessionRequest,
-        clients: &Directory,
-        subscriptions: &Subscriptions,
-        publications: &PublicationMarks,
-        fx: &mut impl Effects,
-    ) {
-        let id = &clients[slot].id;
-        fx.send_session(
-            request.from,
-            id,
-            self.snapshot_session(slot, fx.epoch(), clients, subscriptions, publications)
-                .encode_as_handoff(id, request.request),
-        );
-    }
+fn send_session_snapshot(shard: &Shard, slot: u32, request: SessionRequest, fx: &mut impl Effects) {
+    let Shard { sessions, clients, subscriptions, publications, .. } = shard;
+    let id = &clients[slot].id;
+    let snapshot = sessions.dedup.snapshot_session(slot, fx.epoch(), clients, subscriptions, publications);
+    fx.send_session(request.from, id, snapshot.encode_as_handoff(id, request.request));
 }
 
 /// Step 6: the old node sends late messages and forgets the session.

@@ -11,8 +11,7 @@ use crate::clients::client::Client;
 use crate::sessions::handoff::dedup::MigrationDedup;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::owners::OwnerTable;
-use crate::sessions::handoff::registry::AbsenceReason;
-use crate::sessions::handoff::registry::ClaimRegistry;
+use crate::sessions::handoff::registry::{AbsenceReason, ClaimRegistry};
 use crate::sessions::owner_checks::OwnerQueryTarget;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep, LeavingStep, SessionRequest, Transit};
 use crate::{Effects, Shard};
@@ -139,7 +138,7 @@ impl Shard {
     /// Repeats the unanswered requests to a peer that had wrongly counted this node as down, so that messages to it were
     /// lost. Duplicate requests do no harm.
     pub fn resend_requests_to_peer(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
-        self.sessions.outbox.hold_direct_messages(self.sessions.outbox.session_groups(), now, &mut self.clients);
+        self.sessions.outbox.hold_direct_messages(self.sessions.outbox.groups(), now, &mut self.clients);
         self.sessions.pushes.give_up_on(peer);
         self.sessions.held_wills.abort_transfers_to(Some(peer));
         self.sessions.owner_checks.resend_owner_checks(peer, &self.settings, fx);

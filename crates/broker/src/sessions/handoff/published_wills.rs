@@ -13,6 +13,7 @@ use mqtt::Epoch;
 /// Maximum number of records of each kind.
 const WILLS_MAX: usize = 100_000;
 
+#[derive(Default)]
 pub(crate) struct PublishedWills {
     hasher: FixedState,
     /// Hashes of the client ids whose wills were published while a node was unreachable.

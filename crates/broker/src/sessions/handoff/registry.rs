@@ -35,6 +35,7 @@ pub enum AbsenceReason {
 }
 
 /// The peers that claim each client id.
+#[derive(Default)]
 pub struct ClaimRegistry {
     hasher: FixedState,
     claims: SplitTable<PeerClaim>,
@@ -69,15 +70,8 @@ impl ClaimRegistry {
     pub fn new(seed: u64) -> ClaimRegistry {
         ClaimRegistry {
             hasher: FixedState::with_seed(seed),
-            claims: SplitTable::new(),
-            masked: Vec::new(),
-            out_of_reach: Vec::new(),
             ended: HashMap::with_hasher(FixedState::with_seed(0)),
-            reunited: Stamp::default(),
-            returning: BTreeSet::new(),
-            writers: BTreeMap::new(),
-            starts: BTreeMap::new(),
-            absent_owners: BTreeMap::new(),
+            ..Default::default()
         }
     }
 

@@ -70,11 +70,6 @@ impl RaftOutbox {
             .any(|group| self[group].needs_backpressure() && (!group.is_subgroup() || self[group].is_ready()))
     }
 
-    /// True if disk or memory is short, so that the replicated sessions refuse some messages.
-    pub fn is_log_short_of_space(&self) -> bool {
-        self.is_short_of_space()
-    }
-
     /// True if the replicated sessions have to keep a message, but disk or memory do not allow that now.
     pub fn lacks_capacity_for_message(
         &self,

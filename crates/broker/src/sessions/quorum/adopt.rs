@@ -178,6 +178,10 @@ impl RaftOutbox {
         let in_memory = clients.iter().filter(|(_, c)| self.should_replicate(c) && !c.is_replicated());
         in_memory.count().max(usize::from(self.has_uncommitted_adoption()))
     }
+
+    fn has_uncommitted_adoption(&self) -> bool {
+        !self.is_committed(self.last_adoption) && !self.is_lost(self.last_adoption)
+    }
 }
 
 impl Directory {
@@ -192,12 +196,6 @@ impl Directory {
             Some(Transit::Adopting(adopting)) if adopting.serial == serial => Some(adopting),
             _ => None,
         }
-    }
-}
-
-impl RaftOutbox {
-    fn has_uncommitted_adoption(&self) -> bool {
-        !self.is_committed(self.last_adoption) && !self.is_lost(self.last_adoption)
     }
 }
 

@@ -262,9 +262,10 @@ impl RaftOutbox {
         }
     }
 
-    /// True if requests of the position were dropped, or their Raft log has ended without confirming them.
+    /// True if requests of the position were dropped, or their Raft log has ended without confirming them. Some of them may
+    /// have taken effect.
     #[inline]
-    pub(crate) fn is_lost(&self, LogPosition { groups, batch }: LogPosition) -> bool {
+    pub fn is_lost(&self, LogPosition { groups, batch }: LogPosition) -> bool {
         batch == LogPosition::DROPPED
             || self.void.iter().any(|(void, batches)| batches.contains(&batch) && groups.without(*void) != groups)
     }

@@ -133,14 +133,8 @@ impl Shard {
         let conn = self.clients.conn_with_serial(slot, serial);
         for group in self.sessions.outbox.resolve(kept.repeated_in).iter().filter(|_| conn.is_some()) {
             let ticket = self.tickets.add_hold(Some(ticket));
-            self.sessions.outbox.wait_for_log(
-                group,
-                slot,
-                serial,
-                AfterCommit::Publish { ack, ticket },
-                now,
-                &self.clients,
-            );
+            let then = AfterCommit::Publish { ack, ticket };
+            self.sessions.outbox.wait_for_log(group, slot, serial, then, now, &self.clients);
         }
         if let Some((slot, conn)) = self.end_ack_wait(ticket, Reason::Success, fx) {
             self.resume_after_ack(slot, conn, now, fx);
@@ -149,7 +143,7 @@ impl Shard {
 
     pub(in crate::sessions) fn expire_waits(&mut self, now: Now, fx: &mut impl Effects) {
         if self.sessions.outbox.start_sweep_if_due(now) {
-            for group in self.sessions.outbox.session_groups().union(SessionGroups::UNDIVIDED).iter() {
+            for group in self.sessions.outbox.groups().union(SessionGroups::UNDIVIDED).iter() {
                 self.end_expired_leases(group, now, fx);
                 let serials = self.sessions.outbox[group].overdue_serials(now);
                 if !serials.is_empty() {
@@ -198,13 +192,8 @@ impl Shard {
                 return self.sessions.outbox.release_claim(group, id, serial, &self.clients, &self.settings, fx);
             }
             AfterCommit::ReleaseApplied(id) => {
-                self.sessions.published_wills.await_late_will(
-                    group,
-                    id,
-                    now,
-                    &mut self.clients,
-                    &mut self.sessions.outbox,
-                );
+                let wills = &mut self.sessions.published_wills;
+                wills.await_late_will(group, id, now, &mut self.clients, &mut self.sessions.outbox);
                 return self.sessions.outbox.release_claim(group, id, serial, &self.clients, &self.settings, fx);
             }
             AfterCommit::LateWill(id) => {

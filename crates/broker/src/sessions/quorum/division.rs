@@ -12,8 +12,7 @@ use mqtt::Now;
 use replica::division::DivisionAck;
 use replica::notice::ReplicaMode;
 use replica::request::{Extension, SessionProbe};
-use replica::short_wait_ms;
-use replica::{SessionGroup, SessionGroups};
+use replica::{SessionGroup, SessionGroups, short_wait_ms};
 
 use super::feed::{FetchRequester, GroupReads};
 use super::order::WaitLimit;
@@ -165,9 +164,7 @@ impl RaftOutbox {
             }
         }
     }
-}
 
-impl RaftOutbox {
     /// Takes the waits of a group that has ended: those for a commit, and those for routes.
     fn take_waits(&mut self, group: SessionGroup) -> (Vec<(SessionGroup, CommitWait)>, VecDeque<CommitWait>) {
         self.slowed.retain(|(_, of), _| *of != group);

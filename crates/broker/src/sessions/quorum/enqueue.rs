@@ -6,8 +6,7 @@
 use model::DropReason;
 use mqtt::{Message, QoS};
 use replica::request::Publisher;
-use replica::run;
-use replica::{LogPosition, SessionGroup, SessionGroups};
+use replica::{LogPosition, SessionGroup, SessionGroups, run};
 
 use super::outbox::{RaftOutbox, SlowedUntil};
 use super::staged_message::StagedMessage;
@@ -85,7 +84,7 @@ impl RaftOutbox {
     }
 
     /// True if disk or memory is short in any group.
-    pub(crate) fn is_short_of_space(&self) -> bool {
+    pub fn is_short_of_space(&self) -> bool {
         self.groups().iter().any(|group| self[group].scarcity.is_active())
     }
 

@@ -415,20 +415,7 @@ impl RaftOutbox {
             self.request_journal_read(group, reader, hint, blobs);
         }
     }
-}
 
-pub(super) fn queued_message_bytes(queued: &QueuedMessage) -> usize {
-    size_of::<QueuedMessage>() + queued.message.as_bytes().len()
-}
-
-impl QueuedMessage {
-    pub(crate) fn from_delivery(Delivery { item, message }: Delivery) -> Option<QueuedMessage> {
-        let QueueItem { position, options, group, .. } = item;
-        Some(QueuedMessage { publication: PublicationId(position), message: message?, options, group })
-    }
-}
-
-impl RaftOutbox {
     /// Tells the Raft log that a queued message of a replicated session was dropped.
     pub(crate) fn report_drop_to_raft_log(&mut self, slot: u32, queued: &QueuedMessage) {
         self.mark_item_skipped(
@@ -442,5 +429,16 @@ impl RaftOutbox {
             Some(attachment) if item.qos() == 0 => attachment.has_qos0 = true,
             _ => self.push_session_change(slot, SessionUpdate::Taken(packet_id(item.position))),
         }
+    }
+}
+
+pub(super) fn queued_message_bytes(queued: &QueuedMessage) -> usize {
+    size_of::<QueuedMessage>() + queued.message.as_bytes().len()
+}
+
+impl QueuedMessage {
+    pub(crate) fn from_delivery(Delivery { item, message }: Delivery) -> Option<QueuedMessage> {
+        let QueueItem { position, options, group, .. } = item;
+        Some(QueuedMessage { publication: PublicationId(position), message: message?, options, group })
     }
 }

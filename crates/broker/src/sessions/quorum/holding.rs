@@ -73,65 +73,7 @@ impl RaftOutbox {
         self.holds.may_hold = has_marks || self.holds.check_at.is_some();
         self.holds.may_postpone = self.holds.may_hold || self.undivided.weights.is_some();
     }
-}
 
-/// The messages that wait.
-impl Shard {
-    /// Returns true if a PUBLISH of QoS 1 or 2 now waits for room, or behind one that does. MQTT 5.0 can refuse it, and so waits only
-    /// for a moment. A gateway has to answer its own client, and never waits. Of a dropped message only the answer waits.
-    #[inline(never)]
-    pub(crate) fn hold_publish(
-        &mut self,
-        slot: u32,
-        ack: AckTicket,
-        message: Result<&MessageRef<'_>, Reason>,
-        now: Now,
-        fx: &mut impl Effects,
-    ) -> bool {
-        let (outbox, client, is_dup) = (&mut self.sessions.outbox, &mut self.clients[slot], self.source.is_dup);
-        if !outbox.holds.may_hold || ack.qos() == QoS::AtMostOnce {
-            return false;
-        }
-        let (serial, is_v5) = (client.serial, client.info.version.is_v5());
-        let until = if is_v5 { outbox.holds.changed_at.plus(HOLD_MS) } else { Now(u64::MAX) };
-        let may_wait = now < until && client.info.listener.gateway.is_none();
-        let lacks_room = |it: &MessageRef<'_>| {
-            !self.settings.is_delayed(it.topic)
-                && (outbox.holds_topic(it.topic, is_v5)
-                    || outbox.holds_for_observers(client, it, &self.subscriptions, fx))
-        };
-        let waits = outbox.holds.has_publisher(serial) || (may_wait && message.is_ok_and(lacks_room));
-        let (true, State::Connected { conn, session }) = (waits, &mut client.state) else { return false };
-        // The session may be stored or handed off meanwhile. A resent PUBLISH must then count as new.
-        session.forget_publish(ack);
-        let own = outbox.holds.publishers.entry(serial).or_default();
-        // Some clients repeat an unanswered PUBLISH on the same connection.
-        if is_dup && own.messages.iter().any(|(earlier, ..)| earlier.ack.packet_id() == ack.packet_id()) {
-            return true;
-        }
-        let packet = PostponedPacket { conn: *conn, slot, serial, ack, is_dup, was_held: true };
-        let held = message.map(|it| it.to_message());
-        own.bytes += held_bytes(&held);
-        own.messages.push_back((packet, held, until));
-        own.is_paused |= own.bytes > HELD_BYTES_MAX;
-        if own.is_paused {
-            fx.pause(*conn);
-        }
-        outbox.holds.check_at.get_or_insert(now.plus(HOLD_CHECK_MS));
-        true
-    }
-
-    /// Returns true if a PUBLISH that has met a full buffer will wait in this shard, because its client cannot be refused.
-    pub fn holds_at_full_buffer(&mut self, conn: ConnId) -> bool {
-        let info = self.clients.slot_of_conn(conn).map(|slot| &self.clients[slot].info);
-        let waits = info.is_some_and(|it| !it.version.is_v5() && it.listener.gateway.is_none());
-        self.sessions.outbox.holds.may_hold |= waits;
-        self.sessions.outbox.holds.may_postpone |= waits;
-        waits
-    }
-}
-
-impl RaftOutbox {
     fn holds_topic(&self, topic: &str, is_v5: bool) -> bool {
         let holds =
             |group| self.hold_reason(group, topic).is_some() || (!is_v5 && self[group].has_mark(Mark::Refuses, topic));
@@ -214,6 +156,62 @@ impl RaftOutbox {
             self.holds.publishers.remove(&serial);
         }
         Some((packet, held))
+    }
+}
+
+/// The messages that wait.
+impl Shard {
+    /// Returns true if a PUBLISH of QoS 1 or 2 now waits for room, or behind one that does. MQTT 5.0 can refuse it, and so waits only
+    /// for a moment. A gateway has to answer its own client, and never waits. Of a dropped message only the answer waits.
+    #[inline(never)]
+    pub(crate) fn hold_publish(
+        &mut self,
+        slot: u32,
+        ack: AckTicket,
+        message: Result<&MessageRef<'_>, Reason>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let (outbox, client, is_dup) = (&mut self.sessions.outbox, &mut self.clients[slot], self.source.is_dup);
+        if !outbox.holds.may_hold || ack.qos() == QoS::AtMostOnce {
+            return false;
+        }
+        let (serial, is_v5) = (client.serial, client.info.version.is_v5());
+        let until = if is_v5 { outbox.holds.changed_at.plus(HOLD_MS) } else { Now(u64::MAX) };
+        let may_wait = now < until && client.info.listener.gateway.is_none();
+        let lacks_room = |it: &MessageRef<'_>| {
+            !self.settings.is_delayed(it.topic)
+                && (outbox.holds_topic(it.topic, is_v5)
+                    || outbox.holds_for_observers(client, it, &self.subscriptions, fx))
+        };
+        let waits = outbox.holds.has_publisher(serial) || (may_wait && message.is_ok_and(lacks_room));
+        let (true, State::Connected { conn, session }) = (waits, &mut client.state) else { return false };
+        // The session may be stored or handed off meanwhile. A resent PUBLISH must then count as new.
+        session.forget_publish(ack);
+        let own = outbox.holds.publishers.entry(serial).or_default();
+        // Some clients repeat an unanswered PUBLISH on the same connection.
+        if is_dup && own.messages.iter().any(|(earlier, ..)| earlier.ack.packet_id() == ack.packet_id()) {
+            return true;
+        }
+        let packet = PostponedPacket { conn: *conn, slot, serial, ack, is_dup, was_held: true };
+        let held = message.map(|it| it.to_message());
+        own.bytes += held_bytes(&held);
+        own.messages.push_back((packet, held, until));
+        own.is_paused |= own.bytes > HELD_BYTES_MAX;
+        if own.is_paused {
+            fx.pause(*conn);
+        }
+        outbox.holds.check_at.get_or_insert(now.plus(HOLD_CHECK_MS));
+        true
+    }
+
+    /// Returns true if a PUBLISH that has met a full buffer will wait in this shard, because its client cannot be refused.
+    pub fn holds_at_full_buffer(&mut self, conn: ConnId) -> bool {
+        let info = self.clients.slot_of_conn(conn).map(|slot| &self.clients[slot].info);
+        let waits = info.is_some_and(|it| !it.version.is_v5() && it.listener.gateway.is_none());
+        self.sessions.outbox.holds.may_hold |= waits;
+        self.sessions.outbox.holds.may_postpone |= waits;
+        waits
     }
 }
 

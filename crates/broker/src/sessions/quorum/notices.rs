@@ -111,7 +111,7 @@ impl Shard {
                 }
             }
             // During the division, the undivided group takes no more requests for its work queues.
-            Notice::Offer { .. } if !self.sessions.outbox.session_groups().contains(group) => {}
+            Notice::Offer { .. } if !self.sessions.outbox.groups().contains(group) => {}
             Notice::Offer { key, is_in_charge } => self.on_work_offered(group, &key, is_in_charge, now, fx),
             Notice::Relay(notice) => {
                 self.sessions.on_relay_notice(group, *notice, &mut self.clients, &self.subscriptions, fx)

@@ -120,14 +120,8 @@ impl RaftOutbox {
     ) -> &mut PendingClaimRelease {
         for group in groups.iter() {
             let then = AfterCommit::ReleaseApplied(Arc::clone(&id));
-            let serial = self.run_when_applied_by_all(
-                group,
-                0,
-                then,
-                WaitLimit { is_patient: true, ..WaitLimit::LAG },
-                now,
-                clients,
-            );
+            let limit = WaitLimit { is_patient: true, ..WaitLimit::LAG };
+            let serial = self.run_when_applied_by_all(group, 0, then, limit, now, clients);
             self.releasing.entry(Arc::clone(&id)).or_default().await_in(group, serial);
         }
         self.releasing.entry(id).or_default()
@@ -157,29 +151,7 @@ impl RaftOutbox {
             clients[to.slot].mailbox.record_replicated_will(client, own.sent..end);
         }
     }
-}
 
-impl PublishedWills {
-    /// To be called when a claim ends before a group has applied the client's will. That may then come behind the next announcement, so
-    /// the client is told when it has come (ADR 0149).
-    pub(super) fn await_late_will(
-        &mut self,
-        group: SessionGroup,
-        id: &Arc<str>,
-        now: Now,
-        clients: &mut Directory,
-        outbox: &mut RaftOutbox,
-    ) {
-        if outbox.is_claimed_for_will(id) && outbox.has_raft_log() {
-            // One report is enough.
-            self.take(id);
-            let endless = WaitLimit { ms: u32::MAX.into(), is_patient: false };
-            outbox.run_when_applied_by_all(group, 0, AfterCommit::LateWill(Arc::clone(id)), endless, now, clients);
-        }
-    }
-}
-
-impl RaftOutbox {
     pub(in crate::sessions) fn is_claimed_for_will(&self, id: &str) -> bool {
         self.releasing.get(id).is_some_and(|release| release.has_will)
     }
@@ -213,5 +185,25 @@ impl RaftOutbox {
         !self.is_switching_back()
             && !self.needs_backpressure(groups)
             && self.refusal_reason(groups, message.topic).is_none()
+    }
+}
+
+impl PublishedWills {
+    /// To be called when a claim ends before a group has applied the client's will. That may then come behind the next announcement, so
+    /// the client is told when it has come (ADR 0149).
+    pub(super) fn await_late_will(
+        &mut self,
+        group: SessionGroup,
+        id: &Arc<str>,
+        now: Now,
+        clients: &mut Directory,
+        outbox: &mut RaftOutbox,
+    ) {
+        if outbox.is_claimed_for_will(id) && outbox.has_raft_log() {
+            // One report is enough.
+            self.take(id);
+            let endless = WaitLimit { ms: u32::MAX.into(), is_patient: false };
+            outbox.run_when_applied_by_all(group, 0, AfterCommit::LateWill(Arc::clone(id)), endless, now, clients);
+        }
     }
 }

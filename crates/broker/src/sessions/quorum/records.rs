@@ -8,8 +8,7 @@ use mqtt::{Now, QoS};
 use replica::notice::ReplicaMode;
 use replica::records::PendingRecord;
 use replica::relays::formats::RelayLimit;
-use replica::short_wait_ms;
-use replica::{Buffer, LogPosition, PublishOrigin, RecordTrigger, Records, SessionGroup, SessionGroups};
+use replica::{Buffer, LogPosition, PublishOrigin, RecordTrigger, Records, SessionGroup, SessionGroups, short_wait_ms};
 
 use crate::Shard;
 use crate::sessions::quorum::outbox::RaftOutbox;
@@ -139,9 +138,7 @@ impl RaftOutbox {
             false => self.may_wait_for_groups(late, setting, since, now),
         }
     }
-}
 
-impl RaftOutbox {
     fn has_room_for_relay(&self, source: SessionGroup, target: SessionGroup, buffer: &Buffer) -> bool {
         self[source].refusal_reason(RelayLimit::Full.filter(target)).is_none()
             && !self[target].scarcity.refuses_buffer(&buffer.id)

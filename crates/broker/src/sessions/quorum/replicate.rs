@@ -6,8 +6,7 @@ use std::time::Duration;
 use model::routing::subscription::Subscription;
 use mqtt::session::AckTicket;
 use mqtt::{Now, Reason};
-use replica::{LogPosition, RequestBatch, SessionGroup, SessionGroups};
-use replica::{request, short_wait_ms};
+use replica::{RequestBatch, SessionGroup, SessionGroups, request, short_wait_ms};
 
 use crate::clients::client::State;
 use crate::routing::subscriptions::Subscriptions;
@@ -65,14 +64,8 @@ impl Shard {
         let (conn, groups) = (*conn, self.sessions.outbox.resolve(groups));
         for group in groups.iter() {
             let ticket = *ticket.insert(self.tickets.add_hold(ticket));
-            self.sessions.outbox.wait_for_log(
-                group,
-                slot,
-                serial,
-                AfterCommit::Publish { ack, ticket },
-                now,
-                &self.clients,
-            );
+            let then = AfterCommit::Publish { ack, ticket };
+            self.sessions.outbox.wait_for_log(group, slot, serial, then, now, &self.clients);
         }
         match ticket {
             Some(ticket) => self.defer_ack_to_ticket(slot, conn, ack, reason, ticket, fx),
@@ -83,19 +76,9 @@ impl Shard {
 }
 
 impl RaftOutbox {
-    /// The session groups that take the requests of this shard.
-    pub fn session_groups(&self) -> SessionGroups {
-        self.groups()
-    }
-
-    /// True if the requests of a position will never be confirmed, though some of them may have taken effect.
-    pub fn is_batch_lost(&self, position: LogPosition) -> bool {
-        self.is_lost(position)
-    }
-
     /// Like `RaftOutbox::may_wait_for_groups`, for a request whose groups are not known.
     pub fn may_wait_for_log(&self, setting: Option<Duration>, since: Now, now: Now) -> bool {
-        let all = self.session_groups();
+        let all = self.groups();
         let busy = self.latest_position(all).groups();
         self.may_wait_for_groups(if busy.is_empty() { all } else { busy }, setting, since, now)
     }

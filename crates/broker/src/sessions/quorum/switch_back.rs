@@ -53,7 +53,7 @@ impl Shard {
                 let of_sessions = slots.into_iter().filter_map(|slot| Some(outbox.attachment_mut(slot)?.group));
                 outbox.switch_back.flush_again = of_sessions.filter(|group| group.is_subgroup()).collect();
                 outbox.switch_back.queued.clear();
-                self.sessions.outbox.flush_groups(self.sessions.outbox.session_groups(), now, &self.subscriptions);
+                self.sessions.outbox.flush_groups(self.sessions.outbox.groups(), now, &self.subscriptions);
             }
             SwitchBackStep::Flushing => {
                 let slots = std::mem::take(&mut self.sessions.outbox.switch_back.slots);
@@ -204,14 +204,7 @@ impl RaftOutbox {
         let flush = Extension::Flush { shard: subscriptions.destination.number(), round: state.round };
         groups.iter().for_each(|group| self.push_extension(group, &flush));
     }
-}
 
-/// True if the connection has all messages that the Raft log has for it.
-fn is_drained(attachment: &Attachment) -> bool {
-    attachment.feed.is_none() && attachment.backlog.len == 0 && !attachment.awaits_retained
-}
-
-impl RaftOutbox {
     /// Returns true if a client that is switching back to memory must skip this queue item of the Raft log.
     #[cold]
     pub(crate) fn skips_item_during_switch(&mut self, slot: u32, item: &QueueItem) -> bool {
@@ -255,4 +248,9 @@ impl RaftOutbox {
             self.push_extension(self.group_of(&id), &Extension::Release { id: &id, attachment, received });
         }
     }
+}
+
+/// True if the connection has all messages that the Raft log has for it.
+fn is_drained(attachment: &Attachment) -> bool {
+    attachment.feed.is_none() && attachment.backlog.len == 0 && !attachment.awaits_retained
 }

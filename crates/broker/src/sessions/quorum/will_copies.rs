@@ -83,40 +83,7 @@ impl RaftOutbox {
             }
         }
     }
-}
 
-impl ShardSessions {
-    /// Tells the group of a client, and those with subscribers of its will, about its new connection, if the will of an earlier one
-    /// may come late.
-    pub(in crate::sessions) fn report_reconnect(
-        &mut self,
-        slot: u32,
-        clients: &Directory,
-        subscriptions: &Subscriptions,
-        fx: &impl Effects,
-    ) {
-        let (client, outbox) = (&clients[slot], &mut self.outbox);
-        let is_disturbed = || self.registry.has_unreachable_peer() || !outbox.is_ready(outbox.groups());
-        let is_needed = outbox.has_raft_log() && !outbox.is_alone && is_disturbed();
-        let Some(will) = client.will.as_ref().filter(|_| is_needed) else { return };
-        let mut targets = Targets::default();
-        subscriptions.look_up(&mut targets, will.message.view().topic, fx.interest());
-        let request = Extension::Will(WillRequest::Reconnected { id: &client.id, stamp: client.stamp.time });
-        let own = outbox.group_of(&client.id).into();
-        for group in outbox.resolve(targets.logs.any.without(targets.logs.unknown)).union(own).iter() {
-            if !outbox[group].needs_backpressure() {
-                outbox.push_lazy_extension(group, &request);
-            }
-        }
-    }
-}
-
-/// True if the Raft log keeps the will of a client outside any session.
-pub(in crate::sessions) fn has_will_copy_in_log(client: &Client) -> bool {
-    client.expiry == 0 && !client.is_replicated() && client.zone.session_durability == SessionDurability::Quorum
-}
-
-impl RaftOutbox {
     /// Tells the groups of the staged message which connection has left it as its will.
     pub(in crate::sessions) fn name_staged_will(&mut self, id: &str, stamp: u64) {
         for group in self.staged.groups().iter() {
@@ -226,4 +193,35 @@ impl RaftOutbox {
     fn push_will_removal(&mut self, WillCopyKey { id, stamp }: &WillCopyKey) {
         self.push_lazy_extension(self.group_of(id), &Extension::Will(WillRequest::Remove { id, stamp: *stamp }));
     }
+}
+
+impl ShardSessions {
+    /// Tells the group of a client, and those with subscribers of its will, about its new connection, if the will of an earlier one
+    /// may come late.
+    pub(in crate::sessions) fn report_reconnect(
+        &mut self,
+        slot: u32,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+        fx: &impl Effects,
+    ) {
+        let (client, outbox) = (&clients[slot], &mut self.outbox);
+        let is_disturbed = || self.registry.has_unreachable_peer() || !outbox.is_ready(outbox.groups());
+        let is_needed = outbox.has_raft_log() && !outbox.is_alone && is_disturbed();
+        let Some(will) = client.will.as_ref().filter(|_| is_needed) else { return };
+        let mut targets = Targets::default();
+        subscriptions.look_up(&mut targets, will.message.view().topic, fx.interest());
+        let request = Extension::Will(WillRequest::Reconnected { id: &client.id, stamp: client.stamp.time });
+        let own = outbox.group_of(&client.id).into();
+        for group in outbox.resolve(targets.logs.any.without(targets.logs.unknown)).union(own).iter() {
+            if !outbox[group].needs_backpressure() {
+                outbox.push_lazy_extension(group, &request);
+            }
+        }
+    }
+}
+
+/// True if the Raft log keeps the will of a client outside any session.
+pub(in crate::sessions) fn has_will_copy_in_log(client: &Client) -> bool {
+    client.expiry == 0 && !client.is_replicated() && client.zone.session_durability == SessionDurability::Quorum
 }

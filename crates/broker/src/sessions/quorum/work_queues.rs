@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use config::SharedStrategy;
 use model::routing::frame::HOPS_MAX;
-use model::routing::groups::Rng;
-use model::routing::groups::{GroupTargets, PassStep};
+use model::routing::groups::{GroupTargets, PassStep, Rng};
 use model::routing::routes::split_shared_filter;
 use model::routing::subscription::Target;
 use model::timing::shard::{OFFER_GAP_MS, WORK_WAIT_MS};

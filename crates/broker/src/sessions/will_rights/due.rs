@@ -159,13 +159,10 @@ impl Shard {
     pub(super) fn settle_will(&mut self, due: &DueWill, verdict: Option<Verdict>, now: Now, fx: &mut impl Effects) {
         let (will, client, staged) = (&due.will, &*due.owner.0, self.sessions.outbox.staged_count);
         match (cause_to_drop(&self.settings, client, verdict, fx), due.is_in_log) {
-            (None, false) => self.publish_will(
-                will,
-                (&client.id, client.stamp),
-                self.subscriptions.will_owner_for_events(will, client),
-                now,
-                fx,
-            ),
+            (None, false) => {
+                let owner = self.subscriptions.will_owner_for_events(will, client);
+                self.publish_will(will, (&client.id, client.stamp), owner, now, fx);
+            }
             (Some(cause), false) => self.reporter().drop_will(None, &will.message, cause, fx),
             (Some(WillDropCause::Denied), true) if now < due.due_at => {
                 let group = self.sessions.outbox.group_of(&client.id);

@@ -194,7 +194,7 @@ fn no_message_passes_one_that_the_end_of_the_undivided_group_has_made_void() {
         }
         assert_eq!((harness.got(q).len(), harness.closed(q)), (1, None));
         let shard = &harness.machines[0].shard;
-        assert!(shard.raft_log().is_batch_lost(void) && !shard.raft_log().is_committed_for_all(void));
+        assert!(shard.raft_log().is_lost(void) && !shard.raft_log().is_committed_for_all(void));
     }
 }
 
@@ -210,5 +210,5 @@ fn a_wipe_refuses_the_waits_of_the_subgroups_and_returns_to_the_undivided_group(
     confirm(&mut harness, UNDIVIDED);
     assert_eq!(harness.got(p), [REFUSED, ACCEPTED]);
     let shard = &harness.machines[0].shard;
-    assert!(shard.raft_log().is_batch_lost(void) && shard.raft_log().is_committed_for_all(next));
+    assert!(shard.raft_log().is_lost(void) && shard.raft_log().is_committed_for_all(next));
 }

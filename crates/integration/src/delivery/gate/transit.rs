@@ -25,7 +25,7 @@ async fn wait_until_logged(node: &Node, shard: usize, subgroups: SessionGroups) 
     let batch = node.query_shard(shard, move |view| view.shard.raft_log().latest_position(subgroups)).await.ok()?;
     while !node
         .query_shard(shard, move |view| {
-            view.shard.raft_log().is_committed_for_all(batch) || view.shard.raft_log().is_batch_lost(batch)
+            view.shard.raft_log().is_committed_for_all(batch) || view.shard.raft_log().is_lost(batch)
         })
         .await
         .ok()?

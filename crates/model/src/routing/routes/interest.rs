@@ -141,6 +141,7 @@ fn destination_key(destination: Destination) -> u64 {
 }
 
 /// The destinations that want each filter.
+#[derive(Default)]
 pub struct Interest {
     table: Table<InterestEntry>,
     groups: Groups,
@@ -157,22 +158,8 @@ pub struct Interest {
 impl Interest {
     /// Creates an empty table. Both copies of the double buffer need the same seed.
     pub fn new(seed: u64) -> Interest {
-        let groups = Groups {
-            hasher: FixedState::with_seed(seed),
-            groups: Slots::default(),
-            numbers: HashTable::new(),
-            destinations: 0,
-        };
-        Interest {
-            table: Table::new(seed),
-            groups,
-            masked: Vec::new(),
-            out_of_reach: Vec::new(),
-            absences: 0,
-            node_keys: Vec::new(),
-            knowledge: GroupKnowledge::default(),
-            version: 0,
-        }
+        let groups = Groups { hasher: FixedState::with_seed(seed), ..Default::default() };
+        Interest { table: Table::new(seed), groups, ..Default::default() }
     }
 
     /// Applies one change to the table.
@@ -396,6 +383,7 @@ impl Interest {
 
 /// The shared groups that have members, numbered from 1. They are indexed by a hash table, as a client may join any number
 /// of groups with the same filter.
+#[derive(Default)]
 struct Groups {
     hasher: FixedState,
     groups: Slots<Group, 128>,

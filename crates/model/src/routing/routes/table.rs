@@ -43,6 +43,12 @@ pub struct Inserted<T> {
     pub replaced: Option<T>,
 }
 
+impl<T: Member> Default for Table<T> {
+    fn default() -> Table<T> {
+        Table::new(0)
+    }
+}
+
 impl<T: Member> Table<T> {
     /// Creates an empty table. `seed` randomizes the hashes of filters, so that no client can choose filters that collide.
     pub fn new(seed: u64) -> Table<T> {

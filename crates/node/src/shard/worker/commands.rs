@@ -71,10 +71,8 @@ impl Worker {
                 self.begin_batch_review(messages, admission, reply)
             }
             ShardCommand::HaveSubscribers(all, reply) => {
-                send_reply(
-                    reply,
-                    all.iter().map(|message| shard.subscriptions().has_subscribers(message.view().topic, fx)).collect(),
-                );
+                let answers = all.iter().map(|message| shard.subscriptions().has_subscribers(message.view().topic, fx));
+                send_reply(reply, answers.collect());
             }
             ShardCommand::BatchReviewed(result) => self.resume_batch_review(*result),
             ShardCommand::Reviewed(result) => {
@@ -183,11 +181,9 @@ impl Worker {
                 send_reply(reply, ended);
             }
             ClientCommand::Subscribe { client, filter, options, reply } => {
-                let is_done = shard.subscribe_for_client(&client, &filter, options, fx);
-                send_reply(
-                    reply,
-                    is_done || replica.is_some_and(|replica| replica.subscribe_for(&client, &filter, options)),
-                );
+                let is_done = shard.subscribe_for_client(&client, &filter, options, fx)
+                    || replica.is_some_and(|replica| replica.subscribe_for(&client, &filter, options));
+                send_reply(reply, is_done);
             }
             ClientCommand::Unsubscribe { client, filter, reply } => {
                 let is_done = shard.unsubscribe_for_client(&client, &filter, fx);

@@ -51,7 +51,7 @@ impl Worker {
 
     /// Confirms the receipts whose writes have finished, and drops those whose callers no longer wait, or whose requests are void.
     pub(super) fn confirm_receipts(&mut self) {
-        self.receipts.retain(|receipt| !receipt.batch.is_some_and(|batch| self.shard.raft_log().is_batch_lost(batch)));
+        self.receipts.retain(|receipt| !receipt.batch.is_some_and(|batch| self.shard.raft_log().is_lost(batch)));
         let has_ended = |PendingReceipt { batch, tickets, reply }: &mut PendingReceipt| {
             while tickets.pop_if(|ticket| !self.shard.tickets().has_pending_waits(*ticket)).is_some() {}
             (tickets.is_empty() && batch.is_none_or(|batch| self.shard.raft_log().is_committed_for_all(batch)))

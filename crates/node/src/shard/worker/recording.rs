@@ -72,7 +72,7 @@ impl Worker {
         let (observers, message) = (&self.effects.observers, &message.view());
         let may_wait = observers.have_buffers
             && message.qos > QoS::AtMostOnce
-            && (admission == FullQueuePolicy::New || self.shard.raft_log().is_log_short_of_space());
+            && (admission == FullQueuePolicy::New || self.shard.raft_log().is_short_of_space());
         let event =
             Event::Published { client: None, message, is_retained: message.retain, is_dup: false, is_lowered: false };
         let log = self.shard.raft_log();

@@ -79,7 +79,7 @@ fn different_interest(n: usize, process: &Process, members: &[(usize, &Process)]
     }
     // A single shard has no sibling that needs its routes.
     for worker in process.workers.iter().filter(|_| process.workers.len() > 1) {
-        let (plain, groups) = worker.shard.subscriptions().announced_routes();
+        let (plain, groups) = worker.shard.subscriptions().announced_interest();
         wanted.extend(plain.into_iter().map(|filter| plain_share(filter, worker.io.destination)));
         // The Raft log announces the members with replicated sessions.
         let groups = groups.into_iter().filter(|(_, count)| count.members > 0);

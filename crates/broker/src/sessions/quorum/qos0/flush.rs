@@ -31,12 +31,8 @@ impl Shard {
                 FlushWaiter::Connection { slot, serial } => self.sessions.outbox.request_direct_path(slot, serial, now),
                 FlushWaiter::StandIn(slot) => {
                     if now < flush.give_up_at {
-                        self.sessions.outbox.queue_missed_messages(
-                            slot,
-                            now,
-                            &mut self.clients,
-                            &self.sessions.registry,
-                        );
+                        let registry = &self.sessions.registry;
+                        self.sessions.outbox.queue_missed_messages(slot, now, &mut self.clients, registry);
                     }
                     self.end_stand_in(slot, now, fx);
                 }

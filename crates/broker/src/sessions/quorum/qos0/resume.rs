@@ -33,13 +33,8 @@ impl Shard {
         };
         let (group, Some(overlap)) = (*group, &mut feed.overlap) else { return };
         if overlap.step == OverlapStep::Logged {
-            self.sessions.outbox.await_flush(
-                group,
-                vec![FlushWaiter::Connection { slot, serial }],
-                now,
-                &mut self.clients,
-                &self.subscriptions,
-            );
+            let waiters = vec![FlushWaiter::Connection { slot, serial }];
+            self.sessions.outbox.await_flush(group, waiters, now, &mut self.clients, &self.subscriptions);
         } else {
             overlap.step = OverlapStep::Arrived(feed.late.back().map_or(0, |(until, _)| *until));
             self.feed_mailbox(slot, fx);

@@ -42,13 +42,9 @@ impl Shard {
         }
         own.subscriptions.drain(..).for_each(|ended| self.subscriptions.remove_stand_in(slot, ended, fx));
         let id = Arc::clone(&own.id);
-        self.sessions.outbox.await_flush(
-            self.sessions.outbox.group_of(&id),
-            vec![FlushWaiter::StandIn(slot)],
-            now,
-            &mut self.clients,
-            &self.subscriptions,
-        );
+        let group = self.sessions.outbox.group_of(&id);
+        let waiters = vec![FlushWaiter::StandIn(slot)];
+        self.sessions.outbox.await_flush(group, waiters, now, &mut self.clients, &self.subscriptions);
     }
 
     /// Drops the messages that a stand-in still has, and lets the next CONNECT go on.
@@ -62,14 +58,8 @@ impl Shard {
         // The queue may have these messages, so they do not count as dropped.
         outbox.paths.bytes -= messages.iter().map(|(_, queued)| queued_message_bytes(queued)).sum::<usize>();
         if outbox.releasing.get(&id).is_some_and(|release| release.is_over()) {
-            self.sessions.outbox.release_claim(
-                self.sessions.outbox.group_of(&id),
-                &id,
-                0,
-                &self.clients,
-                &self.settings,
-                fx,
-            );
+            let group = self.sessions.outbox.group_of(&id);
+            self.sessions.outbox.release_claim(group, &id, 0, &self.clients, &self.settings, fx);
         }
         let is_attaching =
             |slot: &u32| matches!(self.clients[*slot].state.transit(), Some(Transit::Attaching(it)) if it.is_deferred);
@@ -134,6 +124,31 @@ impl ShardSessions {
         unsent.into_iter().for_each(|(position, queued)| outbox.keep_missed(slot, position, queued));
         self.outbox.run_when_applied_by_all(group, slot, AfterCommit::StandIn, WaitLimit::LAG, now, clients);
     }
+
+    /// Keeps a direct message if the target is a stand-in. Returns false if it is a feature.
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn deliver_to_stand_in(
+        &mut self,
+        target: Target,
+        is_ordered: bool,
+        message: &MessageRef<'_>,
+        cache: &mut EncodeCache,
+    ) -> bool {
+        let (outbox, options) = (&mut self.outbox, target.options());
+        let Some(own) = outbox.paths.stand_ins.get_mut(&target.session()) else { return false };
+        let qos =
+            if own.upgrades_qos { options.qos.max(message.qos as u8) } else { options.qos.min(message.qos as u8) };
+        let is_logged = qos > 0 || (is_ordered && options.qos > 0);
+        let is_unwanted = options.no_local && linked::is_own_message(message, &own.id);
+        if !is_logged && !is_unwanted && own.logged.admits_direct(cache.shared_message(message)) {
+            let options =
+                Options { qos, retain_as_published: options.retain_as_published && message.retain, ..options };
+            let (end, queued) = (own.end, QueuedMessage::new(cache.shared_message(message).clone(), options, 0));
+            outbox.keep_missed(target.session(), end, queued);
+        }
+        true
+    }
 }
 
 impl RaftOutbox {
@@ -167,36 +182,7 @@ impl RaftOutbox {
         let then = AfterCommit::Release(id);
         self.push_wait(group, CommitWait { batch, slot, serial, since: now, until, is_patient: false, then });
     }
-}
 
-impl ShardSessions {
-    /// Keeps a direct message if the target is a stand-in. Returns false if it is a feature.
-    #[cold]
-    #[inline(never)]
-    pub(crate) fn deliver_to_stand_in(
-        &mut self,
-        target: Target,
-        is_ordered: bool,
-        message: &MessageRef<'_>,
-        cache: &mut EncodeCache,
-    ) -> bool {
-        let (outbox, options) = (&mut self.outbox, target.options());
-        let Some(own) = outbox.paths.stand_ins.get_mut(&target.session()) else { return false };
-        let qos =
-            if own.upgrades_qos { options.qos.max(message.qos as u8) } else { options.qos.min(message.qos as u8) };
-        let is_logged = qos > 0 || (is_ordered && options.qos > 0);
-        let is_unwanted = options.no_local && linked::is_own_message(message, &own.id);
-        if !is_logged && !is_unwanted && own.logged.admits_direct(cache.shared_message(message)) {
-            let options =
-                Options { qos, retain_as_published: options.retain_as_published && message.retain, ..options };
-            let (end, queued) = (own.end, QueuedMessage::new(cache.shared_message(message).clone(), options, 0));
-            outbox.keep_missed(target.session(), end, queued);
-        }
-        true
-    }
-}
-
-impl RaftOutbox {
     fn keep_missed(&mut self, slot: u32, position: u64, queued: QueuedMessage) {
         let Some(own) = self.paths.stand_ins.get_mut(&slot) else { return };
         if self.paths.bytes + queued_message_bytes(&queued) > BYTES_MAX {

@@ -7,6 +7,8 @@ use model::routing::routes::{Change, GroupCount};
 use mqtt::Now;
 
 use super::Harness;
+use crate::Directory;
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::handoff::holders::HolderAnnouncement;
 
 impl Harness {
@@ -16,8 +18,8 @@ impl Harness {
             self.machines.iter().map(|m| m.shard.subscriptions().persistent_filters(m.shard.directory())).collect();
         let mut wanted: Vec<BTreeMap<(Destination, String), GroupCount>> = vec![BTreeMap::new(); self.machines.len()];
         for from in 0..self.machines.len() {
-            let (plain, groups) = self.machines[from].shard.subscriptions().announced_routes();
-            let qos0_only = self.machines[from].shard.subscriptions().qos0_only_routes();
+            let (plain, groups) = self.machines[from].shard.subscriptions().announced_interest();
+            let qos0_only = self.machines[from].shard.subscriptions().qos0_only_filters();
             for (to, wanted) in wanted.iter_mut().enumerate() {
                 let destination = self.destination(to, from);
                 if self.are_separated(from, to) {
@@ -105,5 +107,17 @@ impl Harness {
                 of_node.for_each(|m| m.driver.interest.apply(&change));
             }
         }
+    }
+}
+
+impl Subscriptions {
+    /// The sorted QoS 1 and 2 filters of persistent sessions, including shared ones.
+    pub(crate) fn persistent_filters(&self, clients: &Directory) -> Vec<String> {
+        let all = clients.iter().flat_map(|(_, client)| client.subscriptions());
+        let persistent = all.filter(|s| self.is_persistent(**s));
+        let mut filters: Vec<String> = persistent.map(|s| self.filter_text(*s)).collect();
+        filters.sort();
+        filters.dedup();
+        filters
     }
 }
