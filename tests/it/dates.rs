@@ -71,8 +71,11 @@ fn the_certificates_of_outgoing_connections_are_watched_until_they_are_renewed_o
     configure(&node, "emqx_bridge_mqtt", &bridge.replace("P.", "bridge.mqtt.up."));
     let login = format!("auth.http.auth_req.url = https://127.0.0.1:{port}/\nP.{files}");
     configure(&node, "emqx_auth_http", &login.replace("P.", "auth.http.ssl."));
+    let hook = format!("web.hook.url = https://127.0.0.1:{port}/\nP.{files}");
+    configure(&node, "emqx_web_hook", &hook.replace("P.", "web.hook.ssl."));
     node.start();
-    ["emqx_bridge_mqtt", "emqx_auth_http"].iter().for_each(|plugin| _ = change(&node, "load", plugin).ok());
+    let plugins = ["emqx_bridge_mqtt", "emqx_auth_http", "emqx_web_hook"];
+    plugins.iter().for_each(|plugin| _ = change(&node, "load", plugin).ok());
     let upload = |file: &str| json!({"file": fs::read_to_string(file).unwrap(), "filename": "x"});
     for (id, cert, key) in [("path", json!(cert), json!(key)), ("upload", upload(&cert), upload(&key))] {
         let config = json!({"url": format!("https://127.0.0.1:{port}"), "certfile": cert, "keyfile": key});
@@ -80,12 +83,12 @@ fn the_certificates_of_outgoing_connections_are_watched_until_they_are_renewed_o
     }
     let about = |user: &str| alarm(&node, &format!("certificate_expires/{user}"));
     let is_listed = |user: &str| get(&node, "certificates").as_array().unwrap().iter().any(|it| it["listener"] == user);
-    let with_paths = ["bridge.mqtt.up", "auth.http", "resource:path"];
+    let with_paths = ["bridge.mqtt.up", "auth.http", "web.hook", "resource:path"];
     for user in with_paths {
         until(user, || about(user).contains("own.pem") && is_listed(user));
     }
     until("the upload is watched", || about("resource:upload").contains("the uploaded certfile"));
-    until("the CA is watched", || about("bridge.mqtt.up/ca").contains("CN=Far"));
+    until("the CA is watched", || ["bridge.mqtt.up/ca", "web.hook/ca"].iter().all(|it| about(it).contains("CN=Far")));
 
     fs::write(&cert, "no certificate").unwrap();
     until("the old file stays", || !alarm(&node, "tls_file_invalid/bridge.mqtt.up").is_empty());
@@ -95,10 +98,12 @@ fn the_certificates_of_outgoing_connections_are_watched_until_they_are_renewed_o
     }
     assert!(is_listed("resource:path") && !about("resource:upload").is_empty());
     data(&node, "DELETE resources/upload", Value::Null);
-    ["emqx_bridge_mqtt", "emqx_auth_http"].iter().for_each(|plugin| _ = change(&node, "unload", plugin).ok());
-    for user in ["resource:upload", "bridge.mqtt.up", "auth.http"] {
+    plugins.iter().for_each(|plugin| _ = change(&node, "unload", plugin).ok());
+    for user in ["resource:upload", "bridge.mqtt.up", "auth.http", "web.hook"] {
         until(user, || !is_listed(user) && about(user).is_empty() && about(&format!("{user}/ca")).is_empty());
     }
+    change(&node, "load", "emqx_web_hook").ok();
+    until("it is watched again", || about("web.hook/ca").contains("CN=Far"));
 }
 
 #[test]

@@ -9,6 +9,9 @@ use observe::alarms::certificates::TlsState;
 
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, query_table};
 
+/// The name of the plugin `emqx_web_hook` as a user of certificates.
+const WEB_HOOK: &str = "web.hook";
+
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/certificates" certificates, "Lists the certificates in use on this node, with their ends." -> Vec<Certificate>;
     GET "/api/v4/nodes/{node}/certificates" certificates, "Lists the certificates in use on one node." -> Vec<Certificate>;
@@ -33,6 +36,12 @@ fn local_certificates(admin: &Admin) -> Vec<Certificate> {
 
 fn of_outgoing_connections(admin: &Admin) -> Loaded {
     let (mut all, settings) = (in_use::loaded(), admin.node.settings());
+    // The queue of the web hook outlives the plugin, and keeps its client.
+    if !admin.integration.web_hook.is_active() {
+        all.certificates.retain(|it| it.listener != WEB_HOOK);
+        all.expiries.retain(|it| it.user != WEB_HOOK);
+        all.reload_faults.retain(|(user, _)| user != WEB_HOOK);
+    }
     // These two keep no client, and read their files for each request.
     all.read("sso", None, settings.management.sso.cacertfile.as_deref().filter(|_| settings.management.sso.is_enabled));
     let files = discovery::tls_files(&settings.cluster.discovery);
