@@ -21,6 +21,7 @@ const SOURCES = `
   node/src/control/member_ node/src/control/recent_events node/src/doctor.rs node/src/drop_alarms node/src/listeners.rs
   node/src/listeners/change node/src/listeners/crl node/src/listeners/entry node/src/listeners/tls node/src/listeners/upkeep
   node/src/reconfigure node/src/replica/status observe/src/alarms observe/src/message_trace pipeline/src/machine security/src/
+  streams/src/catalog.rs
 `
   .trim()
   .split(/\s+/);

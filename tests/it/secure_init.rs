@@ -382,6 +382,8 @@ fn an_absent_client_is_not_judged_by_a_guess() {
     let node = station.start("127.0.0.1");
     let explain = |more: &[&str]| node.ctl(&[&["acl", "explain", "pump", "publish", "users/ann/t"], more].concat());
     explain(&[]).has("unknown: ").has("--username");
+    explain(&["--username", "ann"]).has("log in: ");
+    node.ctl(&["users", "add", "ann", "a-long-secret-of-ann"]).ok();
     explain(&["--username", "ann"]).has("allow: ").has("ann");
     explain(&["qos1", "--anonymous"]).has("deny: ");
     explain(&["--username", "bob"]).has("add --address");

@@ -53,6 +53,8 @@ fn a_trace_names_the_rule_that_has_decided() {
     let [mut oven, mut pump, mut root] = ["oven", "pump", "root"].map(|name| log_in(node, name));
     ctl(node, "message follow-client oven 1 --tenant acme");
     assert_eq!(get(node, "messages/trace")["clientid"], "$tenants/acme/oven");
+    ctl(node, "message follow d/# 1 --tenant acme");
+    assert_eq!(get(node, "messages/trace")["topic"], "$tenants/acme/d/#");
     data(node, "POST messages/trace", json!({"clientid": "$tenants/acme/oven"}));
     for qos in [1, 1, 2] {
         assert_eq!(verdict(node, &mut oven, "users/oven/a", qos), format!("allowed: {OWN}"));
@@ -90,6 +92,16 @@ fn a_trace_tells_the_answer_of_a_back_end_from_its_cache_and_its_failure() {
     assert_eq!(["c", "absent"].map(result), ["deny", "unknown"], "its login may make it a superuser");
     drop(service);
     assert_eq!(verdict(node, &mut joe, "v", 0), "denied: http has failed.");
+
+    let explain = |more: &str| ctl(node, &format!("acl explain c publish t {more}"));
+    assert_eq!(joe.publish_with("t", "x", 1, false, vec![]), 0x10);
+    let cached = explain("qos1");
+    assert!(cached.starts_with("allow: The ACL cache has") && cached.contains("http has failed"), "{cached}");
+    for other in ["qos2", "qos1 --address 10.0.0.7", "qos1 --username ann"] {
+        assert!(!explain(other).contains("cache"), "{other}");
+    }
+    ctl(node, "acl cache-clean c");
+    assert!(explain("qos1").starts_with("deny: http has failed"));
 }
 
 #[test]
@@ -104,7 +116,9 @@ fn an_explanation_knows_the_login_of_an_absent_client_and_the_limits_of_its_tena
         ("clientid=new&username=root&topic=any", "allow"),
         ("clientid=new&username=pump&topic=any", "deny"),
         ("clientid=new&topic=open", "unknown"),
-        ("clientid=new&topic=open&anonymous=true", "allow"),
+        ("clientid=new&topic=open&anonymous=true", "deny"),
+        ("clientid=new&topic=open&username=nobody", "deny"),
+        ("clientid=new&topic=open&username=pump", "allow"),
     ] {
         assert_eq!(result(&format!("action=publish&{query}")), expected, "{query}");
     }
@@ -117,6 +131,38 @@ fn an_explanation_knows_the_login_of_an_absent_client_and_the_limits_of_its_tena
     assert_eq!(result("action=connect&clientid=second&username=oven"), "deny");
     assert_eq!(result("action=connect&clientid=oven&username=oven"), "allow", "it replaces its connection");
     assert!(ctl(node, "acl explain oven publish users/oven/a --tenant acme").starts_with(&format!("allow: {OWN}")));
+}
+
+#[test]
+fn an_explanation_names_what_it_has_assumed_and_the_real_cause_of_a_refusal() {
+    let node = &closed_node();
+    let mut root = log_in(node, "root");
+    let explain = |words: &str, start: &str| {
+        let text = ctl(node, &format!("acl explain {words}"));
+        assert!(text.starts_with(start), "{words}: {text}");
+        text
+    };
+    let assumed = explain("root publish t", "allow");
+    assert!(assumed.contains("QoS 0 was assumed") && assumed.contains("not retained was assumed"), "{assumed}");
+    assert!(!explain("root publish t qos1,retained", "allow").contains("assumed"));
+
+    change(node, "load", "emqx_mod_delayed");
+    for (topic, is_valid) in [("5/x", true), ("abc/x", false), ("5", false), ("5/$delayed/5/x", false)] {
+        let topic = format!("$delayed/{topic}");
+        assert_eq!(root.publish_with(&topic, "x", 1, false, vec![]) < 0x80, is_valid, "{topic}");
+        explain(&format!("root publish {topic}"), if is_valid { "allow" } else { "deny: The topic is not $delayed/" });
+    }
+    explain("root subscribe $exclusive/a", "deny: exclusive_subscription is off");
+
+    // Another user does not get the rights of the session.
+    let other = explain("root publish t --username pump", &format!("deny: {REST}"));
+    assert!(other.contains("judged as asked, with the user name pump"), "{other}");
+    assert!(explain("root publish t --anonymous", "deny").contains("judged as asked, with no user name"));
+
+    explain("new publish users/nobody/a --username nobody", "deny: It cannot log in");
+    explain("new publish users/pump/a --username pump", "allow");
+    ctl(node, "banned add username pump");
+    explain("new publish users/pump/a --username pump", "deny: It cannot log in: Its user name is banned");
 }
 
 #[test]

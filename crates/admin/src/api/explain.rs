@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use auth::expression::{self, ClientFacts};
 use auth::{AclRequest, ClientProfile, DecisionSource, DecisionStep, ExplainedLogin, LoginRequest, TenantFault};
-use broker::access::{Attributes, Grant, Operation, Verdict, is_checked_at_subscribe};
+use broker::access::{Attributes, CachedAnswer, Grant, Operation, Verdict, is_checked_at_subscribe};
 use broker::streams::catalog::{Admission, Catalog, Subscriber, plain_spelling};
 use broker::{ConnInfo, LoginCondition, Pressure};
 use config::Zone;
 use management::Admin;
 use mqtt::packet::Connect;
 use mqtt::session::check_publish;
+use mqtt::topic::ParsedFilter;
 use mqtt::{Properties, QoS, Reason, Version, tenant};
 use node::Node;
 use schemars::JsonSchema;
@@ -82,7 +83,7 @@ pub struct JudgedClient {
 /// A step of the decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StepJson {
-    /// `ban`, `user`, `right`, `acl.conf`, `acl_nomatch`, `zone` or `node`.
+    /// `ban`, `user`, `login`, `right`, `acl.conf`, `cache`, `acl_nomatch`, `zone` or `node`.
     pub source: String,
     /// `allow`, `deny`, or `ignore` if another step decides.
     pub result: String,
@@ -137,9 +138,11 @@ async fn explain(admin: &Admin, request: Request) -> Result<Answer> {
     }
     let is_connect = attempt.action == AttemptedAction::Connect;
     let limit = tenant_limit(node, &attempt, session.as_ref()).filter(|_| is_connect);
-    let mut scope = Scope::ThisNode;
+    let is_anonymous = matches!(request.query("anonymous"), Some("true" | "1"));
+    let (mut scope, mut is_logged_in) = (Scope::ThisNode, false);
     if let Some(client) = session {
-        attempt.username = attempt.username.or(client.username);
+        attempt.username = attempt.username.or(client.username.clone().filter(|_| !is_anonymous));
+        is_logged_in = client.connected && attempt.username == client.username;
         attempt.ip_address = attempt.ip_address.or(client.ip_address.parse().ok());
         attempt.zone = attempt.zone.or(Some(client.zone));
         scope = Scope::Node(client.node);
@@ -151,12 +154,18 @@ async fn explain(admin: &Admin, request: Request) -> Result<Answer> {
         zone: attempt.zone.clone().unwrap_or_else(|| find_zone(node, None).name.clone()),
         has_session: scope != Scope::ThisNode,
     };
-    let is_anonymous = matches!(request.query("anonymous"), Some("true" | "1"));
-    let lacks_name = client.clientid.is_some() && !client.has_session && client.username.is_none() && !is_anonymous;
+    let is_named = client.has_session || client.username.is_some() || is_anonymous;
+    let lacks_name = client.clientid.is_some() && !is_named;
+    let refusal = if is_named && !is_logged_in && !is_connect { login_refusal(node, &attempt) } else { None };
     let mut explained = Explanation { client, ..query::ask_one(admin, scope, Explain(attempt)).await? };
     if let Some(text) = limit.filter(|_| explained.result == "allow") {
         explained.steps.push(step_json(&deny_step(DecisionSource::Node, text)));
         (explained.result, explained.reason) = ("deny".to_owned(), text.to_owned());
+    }
+    if let Some(step) = refusal.filter(|_| explained.result != "deny") {
+        explained.steps.push(step_json(&step));
+        explained.result = if step.verdict.is_some() { "deny" } else { "unknown" }.to_owned();
+        explained.reason = step.text;
     }
     if lacks_name && !holds_for_all(&explained, is_connect) {
         explained.result = "unknown".to_owned();
@@ -182,6 +191,25 @@ fn tenant_limit(node: &Node, attempt: &ClientAttempt, session: Option<&Client>) 
         }
         _ => None,
     }
+}
+
+/// Returns what keeps a client from logging in. The step has no verdict if a token, a certificate or its address may let it in.
+fn login_refusal(node: &Node, attempt: &ClientAttempt) -> Option<DecisionStep> {
+    let mut steps = explain_connect(node, attempt, &find_zone(node, attempt.zone.as_deref())).into_iter();
+    let DecisionStep { source, text: cause, .. } =
+        steps.find(|step| step.verdict == Some(Verdict::Deny) && step.source != DecisionSource::Node)?;
+    let (sources, settings) = (node.access_control().sources(), node.settings());
+    let listeners = settings.listeners.iter().chain(settings.gateways.iter().flat_map(|it| &it.listeners));
+    let takes_certificates = listeners.flat_map(|it| &it.tls).any(|tls| tls.certificate_is_login || tls.psk_is_login);
+    let is_open = takes_certificates
+        || sources.has_external_logins()
+        || (sources.has_no_logins() && attempt.ip_address.is_none());
+    Some(if is_open && source != DecisionSource::Ban {
+        let text = format!("It may be unable to log in: {cause}");
+        DecisionStep { source: DecisionSource::Login, verdict: None, text }
+    } else {
+        deny_step(DecisionSource::Login, &format!("It cannot log in: {cause}"))
+    })
 }
 
 /// True if no user name or login of the client could change the result.
@@ -242,10 +270,16 @@ struct Login {
     open_back_end: Option<&'static str>,
 }
 
+/// Returns the session of the client id, unless the attempt names another user.
+async fn own_session(node: &Node, attempt: &ClientAttempt) -> Option<broker::ClientInfo> {
+    let (info, ..) = node.client_details([attempt.clientid.as_deref()?.into()].into()).await.pop()?;
+    (info.username == attempt.username).then_some(info)
+}
+
 /// Returns the login of a connected client, or else the one that it would get.
 async fn login_of(node: &Node, attempt: &ClientAttempt, zone: &Zone) -> Login {
     let id = attempt.clientid.as_deref().unwrap_or_default();
-    let is_connected = node.client_details([id.into()].into()).await.pop().map(|(info, ..)| info.connected);
+    let is_connected = own_session(node, attempt).await.map(|info| info.connected);
     let (grant, profile) = node.client_login(id).await;
     let next = explain_login(node, attempt, zone);
     let has_user = next.back_end.is_none()
@@ -355,18 +389,30 @@ fn explain_login(node: &Node, attempt: &ClientAttempt, zone: &Zone) -> Explained
 async fn explain_publish(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Vec<DecisionStep> {
     let qos = QoS::from_bits(attempt.qos).unwrap_or(QoS::AtMostOnce);
     let mut steps = vec![zone_limits_step(check_publish(&attempt.topic, qos, attempt.retain, zone), zone)];
-    let delayed = broker::delayed_target(&attempt.topic).filter(|_| node.settings().modules.delayed);
+    let mounted = mountpoint(node, attempt, zone).await + &attempt.topic;
+    let is_delayed = node.settings().modules.delayed && broker::delayed::is_delayed(&mounted);
+    let delayed = broker::delayed_target(&attempt.topic).filter(|_| is_delayed);
     let checks_whole = delayed.is_none() || node.settings().access.checks_delay_prefix;
     let topics = [checks_whole.then_some(attempt.topic.as_str()), delayed].into_iter().flatten();
     let operation = Operation::Publish { qos, retain: attempt.retain };
     let wanted = topics.map(|topic| (operation, topic.to_owned())).collect();
     steps.extend(explain_acl(node, attempt, wanted, zone).await);
+    if is_delayed && broker::delayed::is_malformed(&mounted, platform::Clock::epoch()) {
+        let text = "The topic is not $delayed/SECONDS/TOPIC with a valid delay and an ordinary topic.";
+        steps.push(deny_step(DecisionSource::Node, text));
+    }
     steps
 }
 
 async fn explain_subscribe(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Vec<DecisionStep> {
     let text = plain_spelling(&attempt.topic);
     let subscribed = broker::check_filter(&text, zone);
+    if !zone.exclusive_subscription && matches!(ParsedFilter::parse(&text, None), Some(ParsedFilter::Exclusive(_))) {
+        return vec![deny_step(
+            DecisionSource::Zone,
+            &format!("exclusive_subscription is off in the zone {}.", zone.name),
+        )];
+    }
     let mut steps = vec![zone_limits_step(subscribed.map(drop), zone)];
     if let Ok(parsed) = subscribed {
         let (catalog, mount) = (Catalog::new(declarations(node).iter()), mountpoint(node, attempt, zone).await);
@@ -391,7 +437,7 @@ async fn explain_subscribe(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone
             steps.push(deny_step(DecisionSource::Zone, &format!("The filter is refused: {cause}.")));
         }
     }
-    if let Ok(shared @ mqtt::topic::ParsedFilter::Shared { .. }) = subscribed
+    if let Ok(shared @ ParsedFilter::Shared { .. }) = subscribed
         && zone.checks_deliveries()
     {
         let (filter, qos) = (shared.filter(), QoS::from_bits(attempt.qos).unwrap_or_default());
@@ -445,8 +491,31 @@ async fn explain_acl(
         let text = format!("enable_acl is off in the zone {}: everything is allowed.", zone.name);
         return vec![DecisionStep { source: DecisionSource::Zone, verdict: Some(Verdict::Allow), text }];
     }
-    let (query, grant) = acl_request(node, attempt, wanted, zone).await;
-    node.access_control().explain_acl(query, grant).await
+    let (cache, mut all) = (cached_answers(node, attempt).await, Vec::new());
+    for (operation, topic) in wanted {
+        let cached = cache.iter().rfind(|it| it.operation == operation && it.topic == topic).map(|it| it.verdict);
+        let (query, grant) = acl_request(node, attempt, vec![(operation, topic)], zone).await;
+        let mut steps = node.access_control().explain_acl(query, grant).await;
+        if cached.is_some() && steps.iter().rev().find_map(|step| step.verdict) != cached {
+            steps.iter_mut().for_each(|step| step.verdict = None);
+            let text = "The ACL cache has this earlier answer. It holds until acl_cache_ttl has passed, or the cache is cleared.";
+            steps.push(DecisionStep { source: DecisionSource::BackEnd("cache"), verdict: cached, text: text.into() });
+        }
+        all.extend(steps);
+    }
+    all
+}
+
+/// Returns the ACL cache of the connection that the attempt describes.
+async fn cached_answers(node: &Node, attempt: &ClientAttempt) -> Vec<CachedAnswer> {
+    let is_same = |info: &broker::ClientInfo| {
+        info.connected && attempt.ip_address.map(|it| it.to_canonical()) == Some(info.peer.ip().to_canonical())
+    };
+    let Some(id) = own_session(node, attempt).await.filter(is_same).map(|info| info.client_id) else {
+        return Vec::new();
+    };
+    let answers = node.query_shard(node.home_shard_index(&id), move |view| view.shard.acl_cache(&id, view.now)).await;
+    answers.ok().flatten().unwrap_or_default()
 }
 
 /// Returns the request that a shard would make, with the rights of the client's login.

@@ -103,20 +103,31 @@ fn add_rule(call: &mut CommandCall<'_>) -> Outcome {
 }
 
 fn print_explanation(call: &mut CommandCall<'_>) -> Outcome {
-    let Restriction { qos, retain } = take_restriction(call)?;
-    let (qos, retain) = (qos.last().unwrap_or(&0), retain.unwrap_or(false));
+    let only = take_restriction(call)?;
+    let (qos, retain) = (only.qos.last().unwrap_or(&0), only.retain.unwrap_or(false));
     let explained: Explanation = call.api.get(&format!("{}&qos={qos}&retain={retain}", call.request()?.0))?;
     let mut text = format!("{}: {}\n", explained.result, escape_control_characters(&explained.reason));
     for step in &explained.steps {
         text.push_str(&format!("  {:<12}{:<8}{}\n", step.source, step.result, escape_control_characters(&step.text)));
     }
+    if only.qos.len() != 1 {
+        text += &format!("QoS {qos} was assumed. For another, add qos1 or the like.\n");
+    }
+    if only.retain.is_none() && call.command.words.contains(" publish ") {
+        text += "A message that is not retained was assumed. For another, add retained.\n";
+    }
     let JudgedClient { username, ip_address, zone, has_session, .. } = &explained.client;
     let user = username.as_ref().map_or("no user name".to_owned(), |name| format!("the user name {name}"));
     let address = ip_address.as_ref().map_or("no address".to_owned(), |address| format!("the address {address}"));
-    let origin = if *has_session { "Its session has" } else { "It has no session, and was judged with" };
+    let is_named = call.flag("anonymous") || ["username", "address"].iter().any(|name| call.given[name].is_string());
+    let origin = match has_session {
+        true if is_named => "It has a session, but was judged as asked, with",
+        true => "Its session has",
+        false => "It has no session, and was judged with",
+    };
     text += &escape_control_characters(&format!("{origin} {user}, {address} and the zone {zone}."));
     text += match ip_address {
-        _ if explained.result == "unknown" && username.is_none() && !call.flag("anonymous") => {
+        _ if explained.result == "unknown" && username.is_none() && !has_session && !call.flag("anonymous") => {
             " Add --username NAME, or --anonymous.\n"
         }
         None if !has_session => " So no rule for an address has applied: add --address IP for those.\n",

@@ -245,8 +245,10 @@ fn run_command(mut call: CommandCall<'_>) -> Outcome {
     // A row with its own option `--tenant` names a tenant, but acts as the platform.
     let is_own = call.command.options.iter().any(|option| option.name == "tenant");
     call.api.tenant = call.given["tenant"].as_str().filter(|_| !is_own).map(str::to_owned);
-    if let Some(tenant) = call.api.tenant.take_if(|_| parser::names_client_of_tenant(call.command)) {
-        call.given["ClientId"] = mqtt::tenant::qualify(&tenant, &call.arg("ClientId")).into();
+    if let Some(name) = parser::argument_of_tenant(call.command)
+        && let Some(tenant) = call.api.tenant.take()
+    {
+        call.given[name] = mqtt::tenant::qualify(&tenant, &call.arg(name)).into();
     }
     call.api.has_consent = call.flag("yes");
     secrets::check_arguments(&mut call)?;

@@ -48,9 +48,13 @@ pub(super) enum Mismatch {
     Options(Failure),
 }
 
-/// True for a command of the platform whose `--tenant` only tells whose client id it names.
-pub(super) fn names_client_of_tenant(row: &Command) -> bool {
-    row.words.contains("<ClientId>") && ["acl explain", "message", "trace"].iter().any(|it| row.words.starts_with(it))
+/// For a command of the platform whose `--tenant` only tells whose client id or filter it names, returns that argument.
+pub(super) fn argument_of_tenant(row: &Command) -> Option<&'static str> {
+    if row.words.starts_with("message follow <Topic>") {
+        return Some("Topic");
+    }
+    let is_meant = ["acl explain", "message", "trace"].iter().any(|it| row.words.starts_with(it));
+    (is_meant && row.words.contains("<ClientId>")).then_some("ClientId")
 }
 
 impl Parser {
@@ -64,7 +68,8 @@ impl Parser {
 
     /// Returns `--tenant`, `--yes` and `--literal`, as far as a row takes them.
     pub fn shared_options(&self, row: &Command) -> impl Iterator<Item = Parameter> + use<> {
-        let takes_tenant = (WITH_TENANT.split(' ').any(|group| group == row.group()) || names_client_of_tenant(row))
+        let takes_tenant = (WITH_TENANT.split(' ').any(|group| group == row.group())
+            || argument_of_tenant(row).is_some())
             && !self.rows[..self.further].iter().any(|further| std::ptr::eq(*further, row))
             && row.options.iter().all(|own| own.name != TENANT.name);
         takes_tenant

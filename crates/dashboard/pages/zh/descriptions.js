@@ -1027,8 +1027,8 @@ export const descriptions = {
   "Lists the cached decisions about one client, on any node. Rules that hold for all topics need no cache.":
     "列出任一节点上某客户端的缓存判定。适用于所有主题的规则无需缓存。",
   "Clears the ACL cache of one client, on any node.": "清空任一节点上某客户端的 ACL 缓存。",
-  "Explains whether a client may connect, publish, subscribe or receive, with the rule that decides. Query: action (connect, publish, subscribe, receive), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing. Without one, a denial is `unknown` unless there is a username or anonymous=true.":
-    "说明客户端能否连接、发布、订阅或接收，以及起决定作用的规则。参数：action（connect、publish、subscribe、receive）、clientid、username、ip_address、topic、qos、retain。缺少的参数取自该客户端的会话。没有会话时，除非给出 username 或 anonymous=true，拒绝的结果为 `unknown`。",
+  "Explains whether a client may connect, publish, subscribe or receive, with the rule that decides. Query: action (connect, publish, subscribe, receive), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing. Without one, the result is `unknown` unless there is a username or anonymous=true.":
+    "说明客户端能否连接、发布、订阅或接收，以及起决定作用的规则。参数：action（connect、publish、subscribe、receive）、clientid、username、ip_address、topic、qos、retain。缺少的参数取自该客户端的会话。没有会话时，除非给出 username 或 anonymous=true，结果为 `unknown`。",
   "Lists the applications that may use the HTTP API.": "列出可使用 HTTP API 的应用。",
   "Returns one application.": "返回一个应用。",
   "Changes an application. Fields: name, desc, status, expired, role, secret.":

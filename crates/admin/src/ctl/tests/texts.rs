@@ -259,6 +259,8 @@ const CASES: &[(&str, u8, &str)] = &[
         0,
         "deny: acl.conf line 12: {deny,all}\n  right       ignore  No ACL rule applies.\n  \
          acl.conf    deny    acl.conf line 12: {deny,all}\n\
+         QoS 0 was assumed. For another, add qos1 or the like.\n\
+         A message that is not retained was assumed. For another, add retained.\n\
          Its session has the user name joe, the address 10.0.0.1 and the zone external.\n",
     ),
     (
@@ -266,9 +268,10 @@ const CASES: &[(&str, u8, &str)] = &[
         0,
         "deny: acl.conf line 12: {deny,all}\n  right       ignore  No ACL rule applies.\n  \
          acl.conf    deny    acl.conf line 12: {deny,all}\n\
+         QoS 0 was assumed. For another, add qos1 or the like.\n\
          Its session has the user name joe, the address 10.0.0.1 and the zone external.\n",
     ),
-    ("acl explain c1 receive t/1", 0, "allow: Why.\nIts session has the user name joe, the address 10.0.0.1 and the zone external.\n"),
+    ("acl explain c1 receive t/1 qos0", 0, "allow: Why.\nIts session has the user name joe, the address 10.0.0.1 and the zone external.\n"),
     ("acl cache-clean all", 0, "ACL cache drain start OK\n"),
     ("acl cache-clean node self", 0, "ACL cache drain start OK\n"),
     ("acl cache-clean c1", 0, "ACL cache drain start OK\n"),
