@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use broker::streams::declaration::{Declaration, Record, split_id};
+use broker::streams::catalog::Catalog;
+use broker::streams::declaration::{Declaration, Kind, Record, split_id};
 use node::{Node, RecordKind, RecordMap, RecordWrite};
 
 /// The id of a record is that of its session without U+0000, such as `stream meters`.
@@ -16,6 +17,13 @@ pub fn decode_records(all: &RecordMap) -> BTreeMap<String, Record> {
 
 pub fn declarations(node: &Node) -> Vec<Declaration> {
     node.records(DECLARED).all().values().filter_map(|value| Record::decode(value)?.declaration).collect()
+}
+
+pub(crate) fn catalog(node: &Node) -> Catalog {
+    let all = decode_records(&node.records(DECLARED).all());
+    let deleted = all.iter().filter(|(_, record)| record.declaration.is_none()).filter_map(|(id, _)| split_id(id));
+    let streams = deleted.filter(|(kind, _)| *kind == Kind::Stream).map(|(_, name)| name.to_owned());
+    Catalog::new(all.values().filter_map(|record| record.declaration.as_ref())).with_deleted(streams)
 }
 
 pub fn record_of(node: &Node, id: &str) -> Record {

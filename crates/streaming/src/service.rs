@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::replica::SessionGroup;
-use broker::streams::catalog::Catalog;
 use broker::streams::declaration::{Declaration, Record};
 use broker::streams::keeper::{self, Host, Records};
 use broker::streams::log::{Audience, Log, Status};
@@ -17,7 +16,7 @@ use platform::Clock;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::log::NodeLog;
-use crate::records::{DECLARED, declarations, decode_records, record_of, record_write};
+use crate::records::{DECLARED, catalog, decode_records, record_of, record_write};
 use crate::signals::Signals;
 
 /// Without a thread, a node looks this often for streams that a join has brought, and for readers of deleted ones.
@@ -33,7 +32,7 @@ pub fn start(node: Arc<Node>, metrics: &Metrics) -> impl Future<Output = ()> + u
     let source = signals.clone();
     metrics.add_source(move || source.lock().metrics());
     let log = NodeLog(node.clone());
-    let tell_shards = move || node.set_catalog(Catalog::new(declarations(&node).iter()), &sender);
+    let tell_shards = move || node.set_catalog(catalog(&node), &sender);
     tell_shards();
     async move {
         while log.0.records(DECLARED).all().is_empty() && demands.is_empty() && !leads_any(&log).await {

@@ -1,11 +1,11 @@
 //! The queues and streams that a shard knows, and the subscriptions `$stream/NAME[@START][/FILTER]`.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use config::human;
 use model::routing::groups::shared_key;
-use mqtt::topic::ParsedFilter;
+use mqtt::topic::{ParsedFilter, intersection};
 use mqtt::{Epoch, Properties, Property, Reason, tenant};
 
 use crate::cursor::{Cursor, Start};
@@ -17,7 +17,7 @@ pub const ROUTED_PREFIX: &str = "$share/$stream:";
 /// The user property of a SUBSCRIBE that may give START.
 const START_PROPERTY: &str = "stream-offset";
 const SUBSCRIPTION_BYTES_MAX: usize = 4_096;
-const UNFIT_WORKER: &str = "a worker needs QoS 1 or 2 and a persistent session: switch clean session off, and with MQTT 5.0 give a \
+pub const UNFIT_WORKER: &str = "a worker needs QoS 1 or 2 and a persistent session: switch clean session off, and with MQTT 5.0 give a \
     session expiry. Or update the queue with --allow-clean";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,6 +25,8 @@ pub struct Catalog {
     /// The filter of each stream, by its qualified name.
     streams: BTreeMap<String, String>,
     has_platform_streams: bool,
+    /// The qualified names of the streams that may have readers: those that exist, and deleted ones.
+    read: BTreeSet<String>,
     /// [`crate::declaration::QueueTerms::allows_clean`] by the key of the shared group.
     queues: BTreeMap<String, bool>,
     /// All streams and queues, by their qualified names in lower case. A queue hides a stream of its name.
@@ -57,7 +59,8 @@ pub struct Subscriber<'a> {
 pub enum Admission {
     /// No reader. The text has the right form if it nearly names a stream or queue.
     Ordinary(Option<String>),
-    Reader(Cursor),
+    /// The text has the right form if its filter has no topic of the stream.
+    Reader(Cursor, Option<String>),
     Refused(Reason, String),
 }
 
@@ -75,7 +78,22 @@ impl Catalog {
             }
         }
         catalog.has_platform_streams = catalog.streams.keys().any(|name| !tenant::is_reserved(name));
+        catalog.read.extend(catalog.streams.keys().cloned());
         catalog
+    }
+
+    /// Adds the names of deleted streams. Their readers wait for a new one.
+    pub fn with_deleted(mut self, names: impl Iterator<Item = String>) -> Catalog {
+        self.read.extend(names);
+        self
+    }
+
+    /// The keys of the shared groups that have taken any worker in the catalog `before`, and no longer do.
+    pub fn newly_strict<'a>(&'a self, before: &'a Catalog) -> impl Iterator<Item = &'a str> {
+        self.queues
+            .iter()
+            .filter(|(key, allows_clean)| !**allows_clean && !before.needs_persistent_workers(key))
+            .map(|(key, _)| &**key)
     }
 
     #[inline]
@@ -117,14 +135,14 @@ impl Catalog {
     /// True if a message with this topic would match the subscription of a reader. Such a message goes to nobody.
     #[inline]
     pub fn is_replay_topic(&self, topic: &str) -> bool {
-        !self.streams.is_empty() && self.names_stream(topic)
+        !self.read.is_empty() && self.names_stream(topic)
     }
 
     /// The prefix may follow any mountpoint.
     fn names_stream(&self, topic: &str) -> bool {
         let is_stream = |rest: &str| {
             let name = rest.split(['@', '/']).next().unwrap_or_default();
-            self.streams.contains_key(&[owner_of(topic), name].concat())
+            self.read.contains(&[owner_of(topic), name].concat())
         };
         topic.contains('$') && topic.split(PREFIX).skip(1).any(is_stream)
     }
@@ -170,8 +188,14 @@ impl Catalog {
                 return unfit("a persistent reader needs a replicated session");
             }
             Ok(start) => {
+                let stored = &self.streams[&address.stream];
+                let (is_idle, own) =
+                    (intersection(stored, &address.filter).is_none(), stored.strip_prefix(who.mount).unwrap_or("#"));
+                let advice = is_idle.then(|| {
+                    format!("the stream has no such topic; subscribe to {ROUTED_PREFIX}{name}@earliest/{own}")
+                });
                 let cursor = Cursor::new(mounted, address.stream, address.filter, start, offset);
-                return Admission::Reader(if who.is_persistent { cursor.subscribed_at(now) } else { cursor });
+                return Admission::Reader(if who.is_persistent { cursor.subscribed_at(now) } else { cursor }, advice);
             }
         };
         Admission::Refused(Reason::TopicFilterInvalid, cause)
@@ -184,11 +208,13 @@ impl Catalog {
             ParsedFilter::Shared { group, .. } if self.queues.contains_key(&shared_key(group, &mounted)) => {
                 return None;
             }
-            ParsedFilter::Shared { group: "$queue", .. } => ("", own),
+            ParsedFilter::Shared { group: "$queue" | "$stream", .. } => ("", own),
             ParsedFilter::Shared { group, .. } => (group, ""),
             // Such as `$streams/NAME`, `$stream:NAME`, `$q/NAME` and `stream/NAME@START`.
             _ if own.starts_with('$') && !own.starts_with("$SYS/") && !own.starts_with("$events/") => ("", own),
-            _ => ("", own.strip_prefix("stream/").filter(|rest| rest.contains('@'))?),
+            _ if own.contains('@') && own.starts_with("stream/") => ("", &own["stream/".len()..]),
+            // A shell leaves `/NAME/FILTER` of `"$share/NAME/FILTER"`, and `/:NAME@START/FILTER` of the other form.
+            _ => ("", own.strip_prefix("share/").or_else(|| own.strip_prefix('/'))?),
         };
         let count = if levels.starts_with('$') { 2 } else { 1 };
         let mut words = levels.split('/').take(count).chain([group]).flat_map(|level| level.split([':', '@']));
@@ -196,6 +222,8 @@ impl Catalog {
             self.by_name.get(&[owner_of(&mounted), word.trim_start_matches("$stream.")].concat().to_ascii_lowercase())
         })?;
         let (name, filter) = (tenant::device_name(&named.name), named.filter.strip_prefix(mount).unwrap_or("#"));
+        // An ordinary topic may begin with a slash and such a name.
+        (!own.starts_with('/') || own.starts_with("/:") || own == format!("/{name}/{filter}")).then_some(())?;
         Some(match named.kind() {
             Kind::Queue => format!("workers of the queue {name} subscribe to {}", shared_key(name, filter)),
             Kind::Stream => {
@@ -242,6 +270,11 @@ pub fn plain_spelling(text: &str) -> Cow<'_, str> {
     text.strip_prefix(ROUTED_PREFIX).map_or(text.into(), |rest| [PREFIX, rest].concat().into())
 }
 
+/// True for the name of the shared group that release 0.6 makes of [`ROUTED_PREFIX`].
+pub fn is_routed_group(name: &str) -> bool {
+    name.starts_with("$stream:")
+}
+
 /// True if a filter, without its mountpoint, is that of a reader once its stream exists.
 #[inline]
 pub fn has_prefix(text: &str) -> bool {
@@ -254,6 +287,9 @@ pub fn parse_start(text: &str, now: human::Now) -> Result<Start, String> {
     match text {
         "latest" | "now" => Ok(Start::Latest(now.unix_ms.saturating_mul(1_000))),
         "earliest" => Ok(Start::At(0)),
+        _ if human::age(text).is_ok() && time(now.unix_ms).is_err() && text.ends_with(char::is_alphabetic) => {
+            Err(format!("{text:?} is no time: write -{text} for an age"))
+        }
         _ if time(now.unix_ms) == time(now.unix_ms + 1) => time(now.unix_ms).map(Start::At),
         _ => time(now.unix_ms).map(Start::Ago),
     }
@@ -316,6 +352,7 @@ mod tests {
         for topic in ["$stream/m", "$stream/m@-2h/dev/1", "plant/$stream/m/x", "$tenants/a/$stream/own/x"] {
             assert!(all.is_replay_topic(topic) && !Catalog::default().is_replay_topic(topic), "{topic}");
         }
+        assert!(Catalog::default().with_deleted(["m".into()].into_iter()).is_replay_topic("$stream/m"));
         for topic in ["dev/1", "stream/m", "$stream/mm", "$stream/own", "$tenants/b/$stream/m", "$SYS/m"] {
             assert!(!all.is_replay_topic(topic), "{topic}");
         }
@@ -327,17 +364,37 @@ mod tests {
         let queue = Declaration { name: "print".into(), filter: "jobs/#".into(), terms, created_at: 0, changed_at: 0 };
         let all = Catalog::new(catalog(&[("meters", "dev/#")]).by_name.values().chain([&queue]));
         let advice = |mount, text| all.advice(mount, ParsedFilter::parse(text, None).unwrap());
-        for text in ["$queue/print/jobs/#", "$queue/print", "$share/print/jobs/+", "$share/Print/jobs/#", "$q/print"] {
+        for text in [
+            "$queue/print/jobs/#",
+            "$queue/print",
+            "$share/print/jobs/+",
+            "$share/Print/jobs/#",
+            "$q/print",
+            "share/print/jobs/#",
+            "/print/jobs/#",
+        ] {
             assert!(advice("", text).unwrap().ends_with(" $share/print/jobs/#"), "{text}");
         }
-        for text in
-            ["$streams/meters", "$stream:meters@-2h", "$share/$stream.meters/#", "stream/meters@-2h", "$stream/Meters"]
-        {
+        for text in [
+            "$streams/meters",
+            "$stream:meters@-2h",
+            "$share/$stream.meters/#",
+            "stream/meters@-2h",
+            "$stream/Meters",
+            "$share/$stream/meters/dev/#",
+            "/:meters@-2h/dev/#",
+        ] {
             assert!(advice("", text).unwrap().ends_with(" $share/$stream:meters@earliest/dev/#"), "{text}");
         }
-        for text in
-            ["$share/print/jobs/#", "$share/audit/jobs/#", "$queue/jobs/print", "jobs/#", "meters", "$SYS/print"]
-        {
+        for text in [
+            "$share/print/jobs/#",
+            "$share/audit/jobs/#",
+            "$queue/jobs/print",
+            "jobs/#",
+            "meters",
+            "/print/status",
+            "$SYS/print",
+        ] {
             assert_eq!(advice("", text), None, "{text}");
         }
         assert_eq!(advice("$tenants/a/", "$share/print/jobs/+"), None, "a tenant learns nothing of the platform");

@@ -80,7 +80,15 @@ impl Cursor {
     pub fn repeated_by(&self, new: &Cursor) -> Option<Cursor> {
         let is_same_offset = self.offset == new.offset || self.offset == 0 || new.offset == 0;
         let offset = if new.offset == 0 { self.offset } else { new.offset };
-        (self.subscription == new.subscription && is_same_offset).then(|| Cursor { offset, ..self.clone() })
+        // Release 0.6 has taken nanoseconds for microseconds.
+        let is_reachable = self.position / 1_000 != new.position || new.position == 0;
+        (self.subscription == new.subscription && is_same_offset && is_reachable)
+            .then(|| Cursor { offset, ..self.clone() })
+    }
+
+    /// For a new reader in the place of `old`. It is told of a gap if trimming has passed both.
+    pub fn replacing(self, old: &Cursor) -> Cursor {
+        Cursor { common: if old.is_new() { self.common } else { self.common.min(old.position) }, ..self }
     }
 
     /// The start of a reader that has not read yet.
@@ -201,6 +209,7 @@ mod tests {
         assert_eq!(plain.repeated_by(&first), Some(first.clone()), "release 0.6 has not stored the property");
         assert_eq!(first.repeated_by(&with("$stream/m", Some("-2h"))), None);
         assert_eq!(plain.repeated_by(&with("$stream/m@-2h", None)), None);
+        assert_eq!(cursor(Start::At(7_000)).repeated_by(&cursor(Start::At(7))), None);
     }
 
     #[test]

@@ -9,7 +9,7 @@
 //! | [`jobs`], [`roster`] | the failures of a job, and its queue; the workers that have room for a job |
 //! | [`keeper`] | makes the Raft log match the declarations, and seals, indexes and trims streams |
 //! | [`page`], [`cursor`], [`readers`] | one read; the position of a subscription; the service that feeds all subscriptions of a node |
-//! | [`clock`], [`resumptions`] | the position of a time; a new START after a resume |
+//! | [`clock`], [`seeks`] | the position of a time; a reader that gets a new START |
 //!
 //! The crate is pure: it has no clock, sockets, threads or randomness of its own.
 #![forbid(unsafe_code)]
@@ -26,5 +26,5 @@ pub mod keeper;
 pub mod log;
 pub mod page;
 pub mod readers;
-pub mod resumptions;
 pub mod roster;
+pub mod seeks;

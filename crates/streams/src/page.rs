@@ -137,6 +137,13 @@ fn with_position(message: &MessageRef<'_>, position: u64, buffer: &mut Vec<u8>) 
     MessageRef { properties: Properties::from_trusted_bytes(buffer), expiry: None, ..*message }.to_message()
 }
 
+/// The inverse of [`with_position`].
+pub(crate) fn position_of(message: &MessageRef<'_>) -> Option<u64> {
+    message
+        .properties
+        .find(|it| if let Property::User((POSITION_PROPERTY, text)) = it { text.parse().ok() } else { None })
+}
+
 /// Returns a message of a page with the property that tells its reader of missing messages before it.
 pub(crate) fn after_gap(message: &MessageRef<'_>) -> Message {
     let mut properties = message.properties.raw().to_vec();

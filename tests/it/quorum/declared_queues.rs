@@ -59,6 +59,25 @@ fn refuses(worker: &mut Client, code: u8) -> String {
 }
 
 #[test]
+fn a_job_that_the_acl_denies_goes_to_another_worker_or_is_a_dead_letter() {
+    let node = &quorum_with(1, |node| node.set("acl_read_check", "delivery"))[0];
+    ctl(node, "queues create print jobs/#").ok();
+    ctl(node, "acl add clientid barred jobs/a sub deny").ok();
+    let _barred = worker(node, "barred");
+    give(node, 1..=1);
+    counts(node, "dead_letters", 1);
+    assert_eq!(
+        (&letters(node)[0]["cause"], &state(node)["working"]),
+        (&json!("the ACL denies it to all workers"), &json!(0))
+    );
+    let mut allowed = worker(node, "allowed");
+    give(node, 2..=9);
+    let mut done = [0; 8].map(|_| does(&mut allowed));
+    done.sort_unstable();
+    assert_eq!((done, &state(node)["dead_letters"]), ([2, 3, 4, 5, 6, 7, 8, 9], &json!(1)));
+}
+
+#[test]
 fn jobs_wait_for_the_first_worker_through_a_restart_and_a_full_queue_refuses() {
     let mut nodes = with_queue(1, "--max-jobs 5");
     let mut employer = nodes[0].client("employer");

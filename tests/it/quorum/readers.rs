@@ -94,6 +94,36 @@ fn a_new_start_seeks_and_leaves_other_filters_alone() {
 }
 
 #[test]
+fn a_new_start_drops_what_the_former_has_queued_but_not_sent() {
+    let node = &with_stream(1, "")[0];
+    send_numbers(node, "dev/1", 1..=2_000);
+    for (id, expiry) in [("clean", 0), ("lasting", 600)] {
+        let mut reader = node.connect(id).expiry(expiry).prop(prop::RECEIVE_MAX, prop::u16(5)).open();
+        reader.acknowledge_by_hand();
+        reader.subscribe("$stream/meters@earliest", 1);
+        let sent = [0; 5].map(|_| reader.message());
+        reader.subscribe("$stream/meters@-1h", 1);
+        sent.iter().for_each(|it| reader.ack(0x40, it.id));
+        for number in 1..=2_000 {
+            let next = reader.message();
+            assert_eq!(next.text(), number.to_string(), "{id}");
+            reader.ack(0x40, next.id);
+        }
+    }
+
+    let mut reader = node.connect("leaver").expiry(600).open();
+    reader.acknowledge_by_hand();
+    reader.subscribe("$stream/meters@earliest", 1).message();
+    reader.close();
+    let mut reader = node.connect("leaver").expiry(600).prop(prop::RECEIVE_MAX, prop::u16(5)).open();
+    reader.acknowledge_by_hand();
+    let sent = [0; 5].map(|_| reader.message());
+    reader.subscribe("$stream/meters@latest", 1);
+    sent.iter().for_each(|it| reader.ack(0x40, it.id));
+    is_at_end(node, &mut reader);
+}
+
+#[test]
 fn a_reader_that_has_come_before_its_stream_is_served_if_it_has_the_right() {
     let nodes = quorum(2);
     ctl(&nodes[0], "acl add clientid nosy dev/# sub deny").ok();
@@ -135,12 +165,23 @@ fn no_publisher_writes_into_a_replay() {
         assert_ne!(user_property(&first, "ts").unwrap(), "1");
         assert_eq!(reader.message_within(Duration::from_millis(300)), None);
     }
+    ctl(&nodes[1], "streams delete meters --yes").ok();
+    assert_eq!(
+        nodes[1].client("forger").publish_with(topic, "forged", 1, false, vec![]),
+        0x10,
+        "its readers wait for a new one"
+    );
 }
 
 #[test]
 fn a_subscription_that_misses_its_queue_or_stream_is_logged_with_the_right_form() {
     let node = &with_stream(1, "")[0];
+    let mut early = node.client("early");
+    early.subscribe("$share/print/jobs/#", 1);
     ctl(node, "queues create print jobs/#").ok();
+    until("it is named", || {
+        node.console().lines().any(|line| line.contains("early") && line.contains("a persistent session"))
+    });
     add_tenant(node, "acme");
     add_user(node, "acme", "user");
     let (worker, reader) = ("subscribe to $share/print/jobs/#", "subscribe to $share/$stream:meters@");
@@ -149,6 +190,7 @@ fn a_subscription_that_misses_its_queue_or_stream_is_logged_with_the_right_form(
         (device(node, "b"), "$share/print/jobs/+", 1, worker),
         (node.client("c"), "$share/print/jobs/#", 0x83, "a persistent session"),
         (node.client("d"), "$streams/meters", 1, reader),
+        (node.client("h"), "$stream/meters/earliest/dev/#", 1, reader),
         (node.client("e"), "$share/g/$stream/meters", 0x8F, reader),
         (node.client("f"), "$stream/meters@yesterday", 0x8F, "START is latest, earliest or a time"),
         (tenants::device(node, "user", "g").open(), "$stream/meters@earliest", 0x8F, "there is no stream meters"),

@@ -110,11 +110,13 @@ fn read_pages(call: &mut CommandCall<'_>, limit: u64, mut file: Option<&mut dyn 
         let page: HistoryPage = call.send()?;
         let mut text = String::new();
         for stored @ StoredMessage { ts, message } in &page.messages {
+            // A position in the future is no time.
+            let time = Some(ts / 1_000).filter(|at| *at <= platform::Clock::epoch().0).unwrap_or(message.publish_at);
             text += &match file.is_some() || call.json {
                 true => json!(stored).to_string(),
                 false => escape_control_characters(&format!(
                     "{}  {}  {}",
-                    local_time(ts / 1_000),
+                    local_time(time),
                     message.topic,
                     payload_text(message)
                 )),

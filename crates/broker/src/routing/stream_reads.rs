@@ -8,7 +8,7 @@ use model::Options;
 use streams::catalog::Catalog;
 use streams::cursor::Cursor;
 use streams::readers::{BATCH_MAX, Demand, Read, ReadId};
-use streams::resumptions::Resumptions;
+use streams::seeks::Seeks;
 
 use crate::Effects;
 use crate::clients::client::Client;
@@ -19,7 +19,7 @@ pub(crate) const READERS_MAX: usize = 100;
 #[derive(Default)]
 pub(crate) struct StreamReads {
     pub catalog: Arc<Catalog>,
-    pub resumptions: Resumptions,
+    pub seeks: Seeks,
     /// The slots of the clients that may have subscribed to a stream before it exists.
     pub early: BTreeSet<u32>,
     asked: BTreeMap<(u32, u64), (ReadId, Cursor)>,
@@ -67,7 +67,7 @@ impl StreamReads {
         let readers = 1 + client.mailbox.replays().count() + self.asked_by(slot).count();
         let most = client.zone.max_mqueue_len.map_or(BATCH_MAX, |max| BATCH_MAX.min(max.div_ceil(2)));
         let queued = client.mailbox.total_queued();
-        let is_delayed = self.resumptions.delays(slot, &cursor, queued, fx.epoch());
+        let is_delayed = self.seeks.delays(slot, &cursor, queued, fx.epoch());
         let limit = if is_delayed { 0 } else { most.saturating_sub(queued).div_ceil(readers) };
         self.last_number += 1;
         let (id, reads_all) = (ReadId { shard, slot, number: self.last_number }, self.catalog.reads_all(&cursor));

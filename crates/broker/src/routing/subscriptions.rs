@@ -273,7 +273,7 @@ impl Subscriptions {
             let Some(filter) = self.index.filter_arc(ended.filter).cloned() else { return };
             self.release_exclusive(slot, ended.filter, fx);
             self.streams.cancel(slot, &filter, fx);
-            self.streams.resumptions.forget(slot, &filter);
+            self.streams.seeks.forget(slot, &filter);
             self.remove_plain(slot, ended.filter, &filter, -i32::from(client.is_served_by_log(&ended)), fx);
             self.update_persistent_counts(client, Some(ended), None, &filter, fx);
             return;

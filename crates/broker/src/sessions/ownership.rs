@@ -44,11 +44,6 @@ impl Shard {
             || (!is_clean_start && (has_mount() || self.permissions.checks_resumes(&info.zone)))
     }
 
-    /// The value of `mqtt.session_owner` for new connections.
-    pub fn session_owner(&self) -> SessionOwner {
-        self.settings.session_owner
-    }
-
     /// Takes the client ids that have passed the session owner check since the last call, in zones that detect flapping.
     pub fn take_checked_logins(&mut self) -> Vec<String> {
         std::mem::take(&mut self.sessions.owner_checks.passed)

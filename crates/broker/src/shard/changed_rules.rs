@@ -1,7 +1,11 @@
-//! Applies a changed ACL to the sessions of a shard.
+//! Applies a changed ACL, and changed streams and queues, to the sessions of a shard.
+
+use std::sync::Arc;
 
 use model::ConnId;
+use model::routing::routes::split_shared_filter;
 use mqtt::{Now, Reason};
+use streams::catalog::{Catalog, UNFIT_WORKER};
 
 use crate::clients::client::{Client, State};
 use crate::{Directory, Effects, Shard};
@@ -36,6 +40,31 @@ impl Shard {
             }
         }
         true
+    }
+
+    /// Replaces the streams and declared queues that the shard knows.
+    pub fn set_catalog(&mut self, catalog: Arc<Catalog>, now: Now, fx: &mut impl Effects) {
+        let groups = &self.subscriptions.groups;
+        for key in catalog.newly_strict(&self.subscriptions.streams.catalog) {
+            let group = split_shared_filter(key).and_then(|(name, filter)| groups.group(groups.find(name, filter)?));
+            for member in group.into_iter().flat_map(|it| it.connected()) {
+                let is_unfit = |it: &&Client| member.options().qos == 0 || !self.sessions.outlives_node(it);
+                self.clients
+                    .get(member.session())
+                    .filter(is_unfit)
+                    .inspect(|it| fx.log_idle_subscription(&it.id, key, UNFIT_WORKER));
+            }
+        }
+        self.subscriptions.set_catalog(catalog);
+        for slot in std::mem::take(&mut self.subscriptions.streams.early) {
+            let Some(&State::Connected { conn, .. }) = self.clients.get(slot).map(|it| &it.state) else { continue };
+            if !self.begin_early_readers(slot, now, fx) {
+                // The SUBSCRIBE of its next connection asks the back end.
+                self.clients.cut_off(slot, fx);
+            }
+            self.start_retained_replay(slot, fx);
+            self.end_if_closing(slot, conn, now, fx);
+        }
     }
 }
 

@@ -70,7 +70,9 @@ impl Shard {
         let is_whole = self.clients[slot].subscriptions().len() == subscriptions;
         let rights = if is_whole { SessionRights::Kept } else { SessionRights::Reduced };
         if subscriptions > 0 {
-            self.resume_readers(slot, now, fx);
+            let streams = &mut self.subscriptions.streams;
+            streams.seeks.resume(slot, streams.cursors_of(slot, &self.clients[slot]), epoch);
+            self.begin_early_readers(slot, now, fx);
         }
         let withheld = if is_present { self.check_resumed_queue(slot, rights, fx) } else { Vec::new() };
         let client = &mut self.clients[slot];

@@ -127,7 +127,7 @@ impl Shard {
                 return;
             }
             let publication = if group == 0 { publication } else { PublicationId::default() };
-            return self.deliver_to_feature(target.session(), publication, message, fx);
+            return self.features.get_mut(&target.session()).map_or((), |it| it.deliver(publication, message, fx));
         };
         if client.zone.upgrade_qos || !client.verdicts.reads_all {
             return self.deliver_by_zone(target, (publication, group), (is_observed, is_ordered), message, cache, fx);

@@ -43,22 +43,16 @@ impl Shard {
         let ticket = self.pending.next_ticket();
         (fx.await_route_sync(RouteSyncScope::Cluster, ticket) == Completion::Later).then_some(ticket)
     }
+}
 
+impl FeatureSubscriber {
     /// Delivers a message once, even if several plain filters match. Messages of shared groups and replicated wills have no
     /// publication id, and are always delivered.
     #[cold]
     #[inline(never)]
-    pub(super) fn deliver_to_feature(
-        &mut self,
-        slot: u32,
-        publication: PublicationId,
-        message: &MessageRef<'_>,
-        fx: &mut impl Effects,
-    ) {
-        if let Some(feature) = self.features.get_mut(&slot)
-            && (publication == PublicationId::default() || feature.last.replace(publication) != Some(publication))
-        {
-            fx.feature_message(feature.id, message);
+    pub(super) fn deliver(&mut self, publication: PublicationId, message: &MessageRef<'_>, fx: &mut impl Effects) {
+        if publication == PublicationId::default() || self.last.replace(publication) != Some(publication) {
+            fx.feature_message(self.id, message);
         }
     }
 }

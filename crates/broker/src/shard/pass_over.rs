@@ -56,8 +56,7 @@ impl Shard {
         message: &MessageRef<'_>,
         fx: &mut impl Effects,
     ) {
-        let next = self
-            .next_destination(&group, first)
+        let next = next_destination(&group, first)
             .filter(|_| !slot.is_some_and(|it| self.subscriptions.is_only_member(it, &group)));
         let Some((candidate, pick)) = next.and_then(|(it, step, index)| Some((it, step.to_selector(index)?))) else {
             return self.reporter().record_drop(slot, message, DropReason::DeliveryNotAuthorized, fx);
@@ -73,28 +72,6 @@ impl Shard {
                 self.send_frames((message, &mut cache), head, &[], &[group], &picks, fx);
             }
         }
-    }
-
-    /// Returns the destination that has the member `first`, the step of this attempt, and the index of that member on a peer.
-    /// All nodes count alike: the members in memory by node and shard, the replicated ones, and the absent ones in memory.
-    /// Then each session group tries the members that these counts lack. A second round follows if the first was too short.
-    fn next_destination(&self, group: &GroupTargets, first: PassStep) -> Option<(CandidateDestination, PassStep, u32)> {
-        let can_try = |it: &CandidateDestination| !it.is_absent;
-        let mut all: SmallVec<_, 8> = group.eligible_destinations().filter(|(it, _)| can_try(it)).collect();
-        all.sort_by_key(|(it, _)| it.destination.is_log());
-        let absent = group.destinations_of_absent().filter(|(it, _)| can_try(it)).collect();
-        let lists = [all, absent];
-        let sizes = lists.each_ref().map(|list| list.iter().map(|(_, count)| count).sum::<u64>());
-        let first = if first.is_far_beyond(sizes[0] + sizes[1]) { PassStep::default() } else { first };
-        let [short, long] = PassStep::ROUNDS;
-        let has_second_round = short.iter().zip(sizes).any(|(steps, size)| size > steps.len() as u64);
-        let in_round =
-            |round: [Range<u32>; 2]| lists.iter().zip(round).find_map(|(list, steps)| find_step(list, steps, first));
-        let step_of =
-            |log: &CandidateDestination| Some((*log, first.next_by_log(log.destination.session_group()?)?, 0));
-        let by_log =
-            || group.candidates.iter().filter(|it| can_try(it)).filter_map(step_of).min_by_key(|(_, step, _)| step.0);
-        in_round(short).or_else(by_log).or_else(|| in_round(long).filter(|_| has_second_round))
     }
 }
 
@@ -125,6 +102,27 @@ impl Subscriptions {
         matches!(&group.candidates[..], [only] if only.count.members == 1)
             && own().is_some_and(|own| own.sessions().eq([slot]))
     }
+}
+
+/// Returns the destination that has the member `first`, the step of this attempt, and the index of that member on a peer.
+/// All nodes count alike: the members in memory by node and shard, the replicated ones, and the absent ones in memory.
+/// Then each session group tries the members that these counts lack. A second round follows if the first was too short.
+fn next_destination(group: &GroupTargets, first: PassStep) -> Option<(CandidateDestination, PassStep, u32)> {
+    let can_try = |it: &CandidateDestination| !it.is_absent;
+    let mut all: SmallVec<_, 8> = group.eligible_destinations().filter(|(it, _)| can_try(it)).collect();
+    all.sort_by_key(|(it, _)| it.destination.is_log());
+    let absent = group.destinations_of_absent().filter(|(it, _)| can_try(it)).collect();
+    let lists = [all, absent];
+    let sizes = lists.each_ref().map(|list| list.iter().map(|(_, count)| count).sum::<u64>());
+    let first = if first.is_far_beyond(sizes[0] + sizes[1]) { PassStep::default() } else { first };
+    let [short, long] = PassStep::ROUNDS;
+    let has_second_round = short.iter().zip(sizes).any(|(steps, size)| size > steps.len() as u64);
+    let in_round =
+        |round: [Range<u32>; 2]| lists.iter().zip(round).find_map(|(list, steps)| find_step(list, steps, first));
+    let step_of = |log: &CandidateDestination| Some((*log, first.next_by_log(log.destination.session_group()?)?, 0));
+    let by_log =
+        || group.candidates.iter().filter(|it| can_try(it)).filter_map(step_of).min_by_key(|(_, step, _)| step.0);
+    in_round(short).or_else(by_log).or_else(|| in_round(long).filter(|_| has_second_round))
 }
 
 /// Numbers the members of some destinations with `steps`, and finds the one at `first` or behind it.

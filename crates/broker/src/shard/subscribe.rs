@@ -111,7 +111,8 @@ impl Shard {
             fx.report_event(Event::Denied { client, operation, topic: wanted.filter });
         }
         let subscribed = allowed?;
-        let reader = self.check_declared(slot, subscribed, wanted.options.qos as u8, packet.properties, fx)?;
+        let (who, qos) = ((slot, &self.clients[slot], &self.sessions), wanted.options.qos as u8);
+        let reader = self.subscriptions.streams.check_declared(who, (subscribed, qos), packet.properties, fx)?;
         if let Some(events) = events {
             events.allowed.push((filter_for_event(subscribed), wanted.options));
         }
@@ -167,7 +168,10 @@ impl Shard {
             let is_open = |it: &ParsedFilter<'_>| !self.clients[slot].is_barred_from_unmounted(it.filter());
             let text = plain_spelling(&text);
             let Some(parsed) = ParsedFilter::parse(&text, None).filter(is_open) else { continue };
-            let Ok(reader) = self.check_declared(slot, parsed, asked.qos as u8, Properties::NONE, fx) else { continue };
+            let (who, streams) = ((slot, &self.clients[slot], &self.sessions), &mut self.subscriptions.streams);
+            let Ok(reader) = streams.check_declared(who, (parsed, asked.qos as u8), Properties::NONE, fx) else {
+                continue;
+            };
             let options =
                 self.clients.subscription_options(slot, &SubscribeFilter { filter: &text, options: asked }, 0);
             let (group, filter) = self.clients[slot].group_and_mounted_filter(parsed);
@@ -307,7 +311,8 @@ impl Shard {
         if matches!(subscribed, ParsedFilter::Exclusive(_)) || !self.clients[slot].accepts_subscriptions() {
             return false;
         }
-        let Ok(reader) = self.check_declared(slot, subscribed, wanted.qos as u8, Properties::NONE, fx) else {
+        let (who, streams) = ((slot, &self.clients[slot], &self.sessions), &mut self.subscriptions.streams);
+        let Ok(reader) = streams.check_declared(who, (subscribed, wanted.qos as u8), Properties::NONE, fx) else {
             return false;
         };
         let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);

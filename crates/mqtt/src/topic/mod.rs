@@ -220,6 +220,25 @@ pub fn matches(filter: &str, topic: &str) -> bool {
     levels.next().is_none()
 }
 
+/// Returns the filter for the topics that match both `a` and `b`, if there are any.
+pub fn intersection(a: &str, b: &str) -> Option<String> {
+    // A wildcard in the first level does not match a topic that starts with `$`. [MQTT-4.7.2-1]
+    if a.starts_with('$') != b.starts_with('$') {
+        return None;
+    }
+    let (mut a, mut b, mut levels) = (a.split('/'), b.split('/'), Vec::new());
+    loop {
+        match (a.next(), b.next()) {
+            (None, None) => return Some(levels.join("/")).filter(|filter| !filter.is_empty()),
+            (Some("#"), other) => levels.extend(other.into_iter().chain(&mut b)),
+            (other, Some("#")) => levels.extend(other.into_iter().chain(&mut a)),
+            (Some("+"), Some(level)) | (Some(level), Some("+")) => levels.push(level),
+            (Some(level), Some(other)) if level == other => levels.push(level),
+            _ => return None,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use model::routing::frame::{FrameRecipients, HOPS_MAX};
-use model::routing::groups::{MemberSelector, group_tag};
+use model::routing::groups::{MemberSelector, PassStep, group_tag};
 use model::routing::subscription::Target;
 use model::{ConnectionEndCause, QueueStepKind};
 use mqtt::tenant;
@@ -40,7 +40,10 @@ impl Sessions {
         reach: FrameRecipients,
         arrival: &ArrivingMessage<'_>,
     ) {
+        // A job that the ACL has denied to a worker keeps its step, or its search would never end.
+        let step = PassStep::from_selector(pick).filter(|_| self.uses_version_6());
         let (turn, affinity) = match (pick, reach) {
+            _ if let Some((step, _)) = step => (0, step.to_affinity()),
             (MemberSelector::Index(index), _) => (index, 0),
             (MemberSelector::Sticky(token), FrameRecipients::Picks(1..)) => {
                 (0, (token % u64::from(u32::MAX)) as u32 + 1)

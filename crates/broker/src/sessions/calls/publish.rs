@@ -238,6 +238,23 @@ impl ShardSessions {
 }
 
 impl Shard {
+    /// Returns true if a PUBLISH of QoS 1 or 2 now waits for room, or behind one that does. MQTT 5.0 can refuse it, and so waits only
+    /// for a moment. A gateway has to answer its own client, and never waits. Of a dropped message only the answer waits.
+    #[inline]
+    pub(crate) fn hold_publish(
+        &mut self,
+        slot: u32,
+        ack: AckTicket,
+        message: Result<&MessageRef<'_>, Reason>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let (outbox, rules) = (&mut self.sessions.outbox, (&self.settings, &self.subscriptions));
+        outbox.holds.may_hold
+            && ack.qos() > QoS::AtMostOnce
+            && outbox.hold((slot, &mut self.clients[slot]), (ack, self.source.is_dup), message, rules, now, fx)
+    }
+
     /// Refuses a QoS 2 message of a replicated session before its dispatch, if a Raft log would refuse it. Other subscribers would
     /// otherwise get it again with each attempt. Returns true if the message is refused.
     #[inline(never)]

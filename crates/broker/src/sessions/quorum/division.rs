@@ -76,7 +76,8 @@ impl Shard {
         if !self.sessions.outbox.is_divided() {
             return;
         }
-        self.abandon_relays(now, fx);
+        self.sessions.relays.forget_work();
+        self.end_relay_waits(Now(u64::MAX), now, fx);
         self.resync_with_replica(SessionGroup::UNDIVIDED, Vec::new(), now, fx);
         let all = SessionGroups::SUBGROUPS.union(SessionGroups::UNDIVIDED);
         let (outbox, mut void) = (&mut self.sessions.outbox, Vec::new());

@@ -171,7 +171,7 @@ impl Shard {
             if item.group != 0 && self.subscriptions.streams.catalog.has_queues() {
                 self.sessions.outbox.reject_job(slot, packet_id(item.position), Failure::Expired);
             }
-            self.skip_item(slot, &item);
+            self.sessions.outbox.skip_item(slot, &item, &mut self.clients);
             return feed.unread.pop_front().is_some();
         }
         if is_repeated
@@ -206,8 +206,12 @@ impl Shard {
     }
 
     fn resend_inflight(&mut self, slot: u32, next: Delivery, fx: &mut impl Effects) {
-        next.message.iter().for_each(|it| self.subscriptions.streams.resumptions.record(slot, it));
+        let is_stale = next.message.as_ref().is_some_and(|it| !self.subscriptions.streams.seeks.admits(slot, it));
         let Delivery { item, mut message } = next.with_gap_told();
+        // With QoS 2 the client gets the PUBREL that frees the packet identifier.
+        if message.take_if(|_| is_stale).is_some() && item.qos() < 2 {
+            return self.sessions.outbox.skip_item(slot, &item, &mut self.clients);
+        }
         let options = Options::unpack(item.options);
         let rights = self.sessions.outbox.attachment_mut(slot).map_or(SessionRights::Kept, |own| own.rights);
         if let Some(reason) = message
@@ -218,7 +222,7 @@ impl Shard {
             if options.qos < 2 {
                 let step = PassStep::after(PassStep::from_affinity(item.affinity));
                 self.withhold(slot, &QueuedMessage::new(denied, options, item.group), reason, step, fx);
-                return self.skip_item(slot, &item);
+                return self.sessions.outbox.skip_item(slot, &item, &mut self.clients);
             }
             // The client may have got the message, so it gets the PUBREL that frees the packet identifier.
             self.reporter().record_drop(Some(slot), &denied.view(), reason, fx);
@@ -230,7 +234,7 @@ impl Shard {
             &to_delivery_options(options, &[options.identifier], item.group),
         );
         if options.qos == 0 || !session.retransmit(entry, fx.epoch(), fx.out(*conn)) {
-            self.skip_item(slot, &item);
+            self.sessions.outbox.skip_item(slot, &item, &mut self.clients);
         } else if self.subscriptions.wants_event(EventKind::Delivered) {
             self.clients.report_resent(slot, 1, fx);
         }
@@ -240,7 +244,9 @@ impl Shard {
     /// id.
     fn enqueue_from_raft_log(&mut self, slot: u32, next: Delivery, fx: &mut impl Effects) {
         let item = next.item;
-        next.message.iter().for_each(|it| self.subscriptions.streams.resumptions.record(slot, it));
+        if next.message.as_ref().is_some_and(|it| !self.subscriptions.streams.seeks.admits(slot, it)) {
+            return self.sessions.outbox.skip_item(slot, &item, &mut self.clients);
+        }
         let (Some(queued), Some(attachment)) =
             (QueuedMessage::from_delivery(next.with_gap_told()), self.sessions.outbox.attachment_mut(slot))
         else {
@@ -251,7 +257,7 @@ impl Shard {
         let is_checked = queued.publication.0 < attachment.checked_until
             || self.clients[slot].is_barred_from_message(&queued.message);
         if is_checked && self.drops_at_resume_check(slot, &queued, rights, fx) {
-            return self.skip_item(slot, &item);
+            return self.sessions.outbox.skip_item(slot, &item, &mut self.clients);
         }
         if !self.clients[slot].verdicts.reads_all
             && self.acl().denies_delivery(
@@ -263,18 +269,10 @@ impl Shard {
             )
         {
             self.pass_on_denied(Some(slot), &queued, PassStep::after(PassStep::from_affinity(item.affinity)), fx);
-            return self.skip_item(slot, &item);
+            return self.sessions.outbox.skip_item(slot, &item, &mut self.clients);
         }
         self.stats.messages_delivered += 1;
         self.send_or_enqueue(slot, queued, fx);
-    }
-
-    /// Tells the Raft log that the client will not get an item. If that follows a gap, the next message tells of it.
-    fn skip_item(&mut self, slot: u32, item: &QueueItem) {
-        if item.is_after_gap() {
-            self.clients[slot].mailbox.set_gap(true);
-        }
-        self.sessions.outbox.mark_item_skipped(slot, item);
     }
 
     /// Counts a message from the Raft log as dropped and returns true, if it has to be withheld.
@@ -422,6 +420,14 @@ impl RaftOutbox {
             slot,
             &QueueItem { position: queued.publication.0, options: queued.options, ..QueueItem::default() },
         );
+    }
+
+    /// Tells the Raft log that the client will not get an item. If that follows a gap, the next message tells of it.
+    fn skip_item(&mut self, slot: u32, item: &QueueItem, clients: &mut Directory) {
+        if item.is_after_gap() {
+            clients[slot].mailbox.set_gap(true);
+        }
+        self.mark_item_skipped(slot, item);
     }
 
     pub(super) fn mark_item_skipped(&mut self, slot: u32, item: &QueueItem) {

@@ -2,7 +2,7 @@
 //! connections are still read. A message that others take too passes a queue with `auto`, which drops its oldest for it.
 
 use model::timing::shard::{HOLD_CHECK_MS, HOLD_MS};
-use model::{ConnId, DropReason};
+use model::{ConnId, DropReason, Settings};
 use mqtt::session::AckTicket;
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 use replica::SessionGroup;
@@ -23,6 +23,45 @@ const HELD_BYTES_MAX: usize = 1 << 20;
 const CHECKED_MAX: usize = 1_024;
 
 impl RaftOutbox {
+    /// See [`Shard::hold_publish`].
+    #[inline(never)]
+    pub(in crate::sessions) fn hold(
+        &mut self,
+        (slot, client): (u32, &mut Client),
+        (ack, is_dup): (AckTicket, bool),
+        message: Result<&MessageRef<'_>, Reason>,
+        (settings, subscriptions): (&Settings, &Subscriptions),
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let (serial, is_v5) = (client.serial, client.info.version.is_v5());
+        let until = if is_v5 { self.holds.changed_at.plus(HOLD_MS) } else { Now(u64::MAX) };
+        let may_wait = now < until && client.info.listener.gateway.is_none();
+        let lacks_room = |it: &MessageRef<'_>| {
+            !settings.is_delayed(it.topic)
+                && (self.holds_topic(it.topic, is_v5) || self.holds_for_observers(client, it, subscriptions, fx))
+        };
+        let waits = self.holds.has_publisher(serial) || (may_wait && message.is_ok_and(lacks_room));
+        let (true, State::Connected { conn, session }) = (waits, &mut client.state) else { return false };
+        // The session may be stored or handed off meanwhile. A resent PUBLISH must then count as new.
+        session.forget_publish(ack);
+        let own = self.holds.publishers.entry(serial).or_default();
+        // Some clients repeat an unanswered PUBLISH on the same connection.
+        if is_dup && own.messages.iter().any(|(earlier, ..)| earlier.ack.packet_id() == ack.packet_id()) {
+            return true;
+        }
+        let packet = PostponedPacket { conn: *conn, slot, serial, ack, is_dup, was_held: true };
+        let held = message.map(|it| it.to_message());
+        own.bytes += held_bytes(&held);
+        own.messages.push_back((packet, held, until));
+        own.is_paused |= own.bytes > HELD_BYTES_MAX;
+        if own.is_paused {
+            fx.pause(*conn);
+        }
+        self.holds.check_at.get_or_insert(now.plus(HOLD_CHECK_MS));
+        true
+    }
+
     /// The mark of the queues with `auto` in a group that have no room for a message to this topic.
     pub(in crate::sessions) fn lacks_room(&self, group: SessionGroup, topic: &str) -> Option<Mark> {
         let outbox = &self[group];
@@ -159,52 +198,7 @@ impl RaftOutbox {
     }
 }
 
-/// The messages that wait.
 impl Shard {
-    /// Returns true if a PUBLISH of QoS 1 or 2 now waits for room, or behind one that does. MQTT 5.0 can refuse it, and so waits only
-    /// for a moment. A gateway has to answer its own client, and never waits. Of a dropped message only the answer waits.
-    #[inline(never)]
-    pub(crate) fn hold_publish(
-        &mut self,
-        slot: u32,
-        ack: AckTicket,
-        message: Result<&MessageRef<'_>, Reason>,
-        now: Now,
-        fx: &mut impl Effects,
-    ) -> bool {
-        let (outbox, client, is_dup) = (&mut self.sessions.outbox, &mut self.clients[slot], self.source.is_dup);
-        if !outbox.holds.may_hold || ack.qos() == QoS::AtMostOnce {
-            return false;
-        }
-        let (serial, is_v5) = (client.serial, client.info.version.is_v5());
-        let until = if is_v5 { outbox.holds.changed_at.plus(HOLD_MS) } else { Now(u64::MAX) };
-        let may_wait = now < until && client.info.listener.gateway.is_none();
-        let lacks_room = |it: &MessageRef<'_>| {
-            !self.settings.is_delayed(it.topic)
-                && (outbox.holds_topic(it.topic, is_v5)
-                    || outbox.holds_for_observers(client, it, &self.subscriptions, fx))
-        };
-        let waits = outbox.holds.has_publisher(serial) || (may_wait && message.is_ok_and(lacks_room));
-        let (true, State::Connected { conn, session }) = (waits, &mut client.state) else { return false };
-        // The session may be stored or handed off meanwhile. A resent PUBLISH must then count as new.
-        session.forget_publish(ack);
-        let own = outbox.holds.publishers.entry(serial).or_default();
-        // Some clients repeat an unanswered PUBLISH on the same connection.
-        if is_dup && own.messages.iter().any(|(earlier, ..)| earlier.ack.packet_id() == ack.packet_id()) {
-            return true;
-        }
-        let packet = PostponedPacket { conn: *conn, slot, serial, ack, is_dup, was_held: true };
-        let held = message.map(|it| it.to_message());
-        own.bytes += held_bytes(&held);
-        own.messages.push_back((packet, held, until));
-        own.is_paused |= own.bytes > HELD_BYTES_MAX;
-        if own.is_paused {
-            fx.pause(*conn);
-        }
-        outbox.holds.check_at.get_or_insert(now.plus(HOLD_CHECK_MS));
-        true
-    }
-
     /// Returns true if a PUBLISH that has met a full buffer will wait in this shard, because its client cannot be refused.
     pub fn holds_at_full_buffer(&mut self, conn: ConnId) -> bool {
         let info = self.clients.slot_of_conn(conn).map(|slot| &self.clients[slot].info);

@@ -38,13 +38,6 @@ impl Shard {
         }
     }
 
-    /// Forgets the work for session groups that no longer exist.
-    pub(super) fn abandon_relays(&mut self, now: Now, fx: &mut impl Effects) {
-        let relays = &mut self.sessions.relays;
-        (relays.transfers, relays.fences, relays.offered_work) = Default::default();
-        self.end_relay_waits(Now(u64::MAX), now, fx);
-    }
-
     fn advance_transfers(&mut self, fx: &mut impl Effects) {
         let mut due: Vec<_> = self.sessions.relays.transfers.keys().copied().collect();
         while let Some(key @ (source, target)) = due.pop() {

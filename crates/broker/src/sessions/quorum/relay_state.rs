@@ -29,6 +29,11 @@ pub(crate) struct ShardRelays {
 }
 
 impl ShardRelays {
+    /// Forgets the work for session groups that no longer exist.
+    pub(super) fn forget_work(&mut self) {
+        (self.transfers, self.fences, self.offered_work) = Default::default();
+    }
+
     #[inline]
     pub fn wake_at(&self) -> Option<Now> {
         self.waits.first_key_value().map(|(_, wait)| wait.until)

@@ -60,7 +60,13 @@ impl Shard {
                 slots.into_iter().for_each(|slot| self.stay_replicated(slot, fx));
                 self.sessions.outbox.switch_back.step = SwitchBackStep::Idle;
             }
-            SwitchBackStep::Drained => self.finish_switch_back(now, fx),
+            SwitchBackStep::Drained => {
+                self.sessions.outbox.switch_back.step = SwitchBackStep::Idle;
+                let slots = std::mem::take(&mut self.sessions.outbox.switch_back.slots);
+                let switched =
+                    slots.into_iter().filter_map(|slot| self.move_session_to_memory(slot, now, fx)).collect();
+                self.after_routes_synced(RouteSyncScope::Cluster, SessionStep::Release(switched), now, fx);
+            }
             SwitchBackStep::Recording | SwitchBackStep::Draining => {}
         }
     }
@@ -142,13 +148,6 @@ impl Shard {
             // Send the retained messages that were held back while the session was moving back into memory.
             self.send_queued(slot, fx);
         }
-    }
-
-    fn finish_switch_back(&mut self, now: Now, fx: &mut impl Effects) {
-        self.sessions.outbox.switch_back.step = SwitchBackStep::Idle;
-        let slots = std::mem::take(&mut self.sessions.outbox.switch_back.slots);
-        let switched = slots.into_iter().filter_map(|slot| self.move_session_to_memory(slot, now, fx)).collect();
-        self.after_routes_synced(RouteSyncScope::Cluster, SessionStep::Release(switched), now, fx);
     }
 
     fn move_session_to_memory(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> Option<SwitchedSession> {

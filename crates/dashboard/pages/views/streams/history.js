@@ -21,7 +21,12 @@ const MESSAGES_MAX = 5000;
 export const PAYLOAD_BYTES = 4096;
 
 /** A message of a stream or a dead letter, as the topic tree has messages. @param {any} one @returns {Stored} */
-export const asSample = (one) => ({ ...one, at: one.ts ? one.ts / 1000 : one.publish_at, publisher: one.from_clientid });
+export const asSample = (one) => ({
+  ...one,
+  // A position in the future is no time.
+  at: one.ts && one.ts / 1000 <= Date.now() ? one.ts / 1000 : one.publish_at,
+  publisher: one.from_clientid,
+});
 
 /** @param {Stored} one */
 const show = (one) =>

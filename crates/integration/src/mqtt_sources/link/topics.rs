@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use connectors::mqtt::IDENTIFIED_LEVELS_MAX;
+use mqtt::topic::intersection;
 use mqtt::topic::{ParsedFilter, has_discouraged_characters, matches};
 
 use crate::sinks::mqtt::target::parse_filter;
@@ -72,25 +73,6 @@ fn widen_unusual_filter(filter: &str) -> Cow<'_, str> {
         start += level.len() + 1;
     }
     filter.into()
-}
-
-/// Returns the filter for the topics that match both `a` and `b`, if there are any.
-fn intersection(a: &str, b: &str) -> Option<String> {
-    // A wildcard in the first level does not match a topic that starts with `$`. [MQTT-4.7.2-1]
-    if a.starts_with('$') != b.starts_with('$') {
-        return None;
-    }
-    let (mut a, mut b, mut levels) = (a.split('/'), b.split('/'), Vec::new());
-    loop {
-        match (a.next(), b.next()) {
-            (None, None) => return Some(levels.join("/")).filter(|filter| !filter.is_empty()),
-            (Some("#"), other) => levels.extend(other.into_iter().chain(&mut b)),
-            (other, Some("#")) => levels.extend(other.into_iter().chain(&mut a)),
-            (Some("+"), Some(level)) | (Some(level), Some("+")) => levels.push(level),
-            (Some(level), Some(other)) if level == other => levels.push(level),
-            _ => return None,
-        }
-    }
 }
 
 /// A set of filters that checks the count and size limits of a link.

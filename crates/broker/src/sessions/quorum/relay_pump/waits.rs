@@ -17,7 +17,7 @@ impl Shard {
     }
 
     /// Ends the waits whose deadline is at or before `until`. Their messages may then arrive out of order.
-    pub(super) fn end_relay_waits(&mut self, until: Now, now: Now, fx: &mut impl Effects) {
+    pub(in crate::sessions::quorum) fn end_relay_waits(&mut self, until: Now, now: Now, fx: &mut impl Effects) {
         while let Some(first) = self.sessions.relays.waits.first_entry().filter(|first| first.get().until <= until) {
             let (number, mut wait) = first.remove_entry();
             if let Some(will) = wait.will.filter(|_| until == now)
