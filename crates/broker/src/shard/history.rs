@@ -2,6 +2,7 @@
 
 use model::access::Verdict;
 use model::routing::linked;
+use model::routing::routes::Member;
 use model::routing::subscription::Subscription;
 use model::{DropReason, Options};
 use mqtt::topic::{ParsedFilter, intersection};
