@@ -279,7 +279,7 @@ fn births_need_no_module_and_no_client_sees_their_records() {
 }
 
 #[test]
-fn only_a_birth_ends_the_one_before_and_values_without_a_name_are_counted() {
+fn a_birth_outlasts_its_certificate_and_values_without_a_name_are_counted() {
     let node = &cluster(1)[0];
     ctl(node, "modules load emqx_mod_sparkplug").ok();
     add_rule_for_names(node, ALL_DATA);
@@ -308,7 +308,7 @@ fn only_a_birth_ends_the_one_before_and_values_without_a_name_are_counted() {
 }
 
 #[test]
-fn a_birth_counts_although_a_quota_refuses_it_but_not_if_the_acl_does() {
+fn a_birth_counts_although_a_quota_refuses_it_and_a_denied_one_ends_only_its_own() {
     let node = &cluster_with(1, |node| node.set("zone.external.quota.conn_messages_routing", "2,1h"))[0];
     add_rule_for_names(node, ALL_DATA);
     let name = || result_of(&mut listening(node, "reader"), &[("spBv1.0/g/NDATA/n", DATA)]);
@@ -319,6 +319,9 @@ fn a_birth_counts_although_a_quota_refuses_it_but_not_if_the_acl_does() {
     assert_eq!((send(&mut edge, 'b'), name()), (QUOTA_EXCEEDED, "b".into()));
     ctl(node, "acl add clientid stranger spBv1.0/# pub deny").ok();
     assert_eq!((send(&mut node.client("stranger"), 'c'), name()), (NOT_AUTHORIZED, "b".into()));
+    ctl(node, "acl add clientid edge spBv1.0/+/NBIRTH/+ pub deny").ok();
+    assert_eq!((send(&mut node.client("edge"), 'd'), name()), (NOT_AUTHORIZED, "none".into()));
+    assert_eq!(counter(node, "payload.unrecorded_births"), 1);
 }
 
 #[test]
@@ -361,7 +364,62 @@ fn a_certificate_that_is_later_than_the_record_names_the_aliases() {
         platform(node, "POST /api/v4/mqtt/publish", &certificate);
         result_of(&mut edge, &[data]) == "b"
     });
+    let other = json!({"topic": CERTIFICATE.replace("/n", "/old"), "payload": birth('o'), "retain": true});
+    platform(node, "POST /api/v4/mqtt/publish", &other.to_string());
+    let old = ("spBv1.0/g/NDATA/old", DATA);
+    until("it counts", || result_of(&mut edge, &[old]) == "o");
+    ctl(node, "modules unload emqx_mod_sparkplug").ok();
+    assert_eq!(retained(node, CERTIFICATE), Value::Null);
+    assert_eq!([data, old].map(|it| result_of(&mut edge, &[it])), ["b", "o"]);
     assert_eq!(result_of(&mut edge, &[("spBv1.0/g/NBIRTH/n", &birth('c')), data]), "c");
+}
+
+/// A metric `bdSeq`.
+fn session(number: u8) -> String {
+    format!("\x12\x0B\x0A\x05bdSeq\x20\x04\x58{}", char::from(number))
+}
+
+#[test]
+fn a_birth_ends_with_its_session() {
+    let node = &cluster_with(1, |node| node.set("mqtt.max_packet_size", "2KB"))[0];
+    add_rule_for_names(node, &format!(r#"{ALL_DATA}, "spBv1.0/+/DDATA/+/+""#));
+    let mut edge = listening(node, "edge");
+    let mut names_after = |messages: &[(&str, String)]| {
+        for (kind, payload) in messages {
+            edge.send_publish(&format!("spBv1.0/g/{kind}"), payload.as_bytes(), 0, false, vec![]);
+        }
+        ["spBv1.0/g/NDATA/n", "spBv1.0/g/DDATA/n/d"].map(|topic| result_of(&mut edge, &[(topic, DATA)])).join(" ")
+    };
+    let (born, device) = (|number| ("NBIRTH/n", birth('n') + &session(number)), || ("DBIRTH/n/d", birth('d')));
+    assert_eq!(names_after(&[born(1), device()]), "n d");
+    assert_eq!(names_after(&[device(), born(2)]), "n none");
+    assert_eq!(names_after(&[device(), ("NDEATH/n", session(1))]), "n d", "the will is late");
+    assert_eq!(names_after(&[("DDEATH/n/d", String::new())]), "n none");
+    assert_eq!(names_after(&[device(), ("NDEATH/n", session(2))]), "none none");
+    assert_eq!(names_after(&[born(3), device(), ("NBIRTH/n", String::new())]), "none none");
+    assert_eq!(names_after(&[born(3), device()]), "n d");
+
+    let mut next = node.connect("next").will("spBv1.0/g/NDEATH/n", &session(4), 1, false).open();
+    next.send_publish("spBv1.0/g/NBIRTH/n", birth('x').repeat(300).as_bytes(), 0, false, vec![]);
+    until("the will of the refused birth has come", || names_after(&[]) == "none none");
+}
+
+#[test]
+fn a_stream_has_the_names_of_each_session_also_right_beside_a_birth_or_a_death() {
+    let node = &crate::quorum::quorum(1)[0];
+    ctl(node, "streams create data spBv1.0/+/DDATA/+/+").ok();
+    let mut edge = node.client("edge");
+    let data = |seq: u8| ("DDATA/n/d", format!("{DATA}\x18{}", char::from(seq)));
+    let (born, device) = (|| ("NBIRTH/n", birth('n')), |letter| ("DBIRTH/n/d", birth(letter)));
+    let earlier = [born(), device('a'), data(1), device('b'), data(2), ("NDEATH/n", String::new()), data(3)];
+    for (kind, payload) in earlier.into_iter().chain([born(), data(4), device('b'), data(5), born()]) {
+        edge.send_publish(&format!("spBv1.0/g/{kind}"), payload.as_bytes(), 0, false, vec![]);
+    }
+    edge.ping();
+    let shown = || ctl(node, "streams read data").out;
+    until("the stream has all", || shown().matches("int_value").count() == 5);
+    let names = Vec::from_iter(shown().split(r#""metrics":[{"#).skip(1).map(|it| it.starts_with(r#""name":"b""#)));
+    assert_eq!(names, [false, true, false, false, true]);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod births;
 mod certifier;
+mod history;
 mod recorder;
 
 use std::collections::BTreeMap;
@@ -12,11 +13,13 @@ use arc_swap::{ArcSwap, Guard};
 pub use births::BIRTHS;
 use births::Births;
 pub use certifier::{Certifier, delete_certificates, keeps_certificates};
+pub(crate) use history::Received;
 use mqtt::Epoch;
 use node::{Node, RecordKind, RecordMap};
 use parking_lot::Mutex;
 use recorder::Recorder;
 use rules::Aliases;
+use schemas::sparkplug::Topic;
 use schemas::{Definition, Registry, Schema};
 
 /// The id of a record is the qualified name, and its value a [`Definition`] as JSON.
@@ -29,6 +32,8 @@ pub struct Schemas {
     registry: ArcSwap<Registry>,
     /// The records that `registry` has. Locked during a compilation.
     compiled: Mutex<RecordMap>,
+    /// The reasons why stored schemas are not in `registry`.
+    errors: Mutex<BTreeMap<String, String>>,
     births: Arc<Births>,
     unknown_values: AtomicU64,
     unrecorded_births: AtomicU64,
@@ -42,6 +47,7 @@ impl Schemas {
             node: Arc::downgrade(node),
             registry: ArcSwap::default(),
             compiled: Mutex::default(),
+            errors: Mutex::default(),
             births: Births::start(node),
             unknown_values: AtomicU64::new(0),
             unrecorded_births: AtomicU64::new(0),
@@ -69,7 +75,7 @@ impl Schemas {
     fn compile_changes(&self) {
         let mut compiled = self.compiled.lock();
         let (Some(node), before) = (self.node.upgrade(), self.registry.load_full()) else { return };
-        let (stored, mut all) = (node.records(SCHEMAS).all(), BTreeMap::new());
+        let (stored, mut all, mut errors) = (node.records(SCHEMAS).all(), BTreeMap::new(), BTreeMap::new());
         for (name, value) in stored.iter() {
             let known = before.0.get(&**name).filter(|_| compiled.get(name) == Some(value)).cloned();
             let compile = || {
@@ -78,11 +84,14 @@ impl Schemas {
             };
             match known.map_or_else(compile, Ok) {
                 Ok(schema) => drop(all.insert(name.to_string(), schema)),
-                Err(why) => tracing::error!(schema = &**name, why, "a schema has no effect on this node"),
+                Err(why) => {
+                    tracing::error!(schema = &**name, why, "a schema has no effect on this node");
+                    errors.insert(name.to_string(), why);
+                }
             }
         }
         self.registry.store(Arc::new(Registry(all)));
-        *compiled = stored;
+        (*self.errors.lock(), *compiled) = (errors, stored);
     }
 
     #[inline]
@@ -90,9 +99,14 @@ impl Schemas {
         self.registry.load()
     }
 
-    /// The aliases of the birth whose certificate has this topic. They do not hold for a message that was `received` before it.
-    pub(crate) fn aliases(&self, certificate: &str, received: Option<Epoch>) -> Option<Arc<Aliases>> {
-        self.births.aliases(certificate, received)
+    /// The reason why a stored schema has no effect on this node.
+    pub fn error(&self, name: &str) -> Option<String> {
+        self.errors.lock().get(name).cloned()
+    }
+
+    /// The aliases for a message to this topic that comes now, or that was `received` earlier.
+    pub(crate) fn aliases(&self, topic: Topic<'_>, received: Option<Received>) -> Option<Arc<Aliases>> {
+        self.births.aliases(topic, received)
     }
 
     pub(crate) fn count_unknown_values(&self, topic: &str, count: u64) {
@@ -120,7 +134,8 @@ impl Schemas {
     /// Returns a payload as JSON, or the reason why it does not decode. `None` if its topic has no schema.
     pub fn as_json(&self, topic: &str, payload: &[u8], received: Epoch) -> Option<Result<String, String>> {
         (payload.len() <= VIEW_BYTES_MAX).then_some(())?;
-        let outcome = rules::payload_as_json(&self.registry(), topic, payload, |it| self.aliases(it, Some(received)))?;
+        let aliases = |topic: Topic<'_>| self.aliases(topic, Some(Received::new(received, payload)));
+        let outcome = rules::payload_as_json(&self.registry(), topic, payload, aliases)?;
         Some(outcome.map_err(|fault| fault.to_string()))
     }
 }

@@ -36,6 +36,15 @@ pub struct SchemaEntry {
     pub topic: Option<String>,
 }
 
+#[derive(Serialize, JsonSchema)]
+pub struct ListedSchema {
+    #[serde(flatten)]
+    pub entry: SchemaEntry,
+    /// The reason why it has no effect on this node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SchemaType {

@@ -16,7 +16,7 @@ use schemas::{Codec, Registry};
 
 use crate::fault::{Budget, Fault};
 use crate::value::Value;
-pub use sparkplug::{Aliases, declarations};
+pub use sparkplug::{Aliases, bd_seq, declarations, seq};
 
 /// Maximum nesting of messages, arrays and maps in a payload.
 pub(crate) const NESTING_MAX: usize = 50;
@@ -41,12 +41,12 @@ pub(crate) fn encode(codec: Codec<'_>, value: &Value<'_>, budget: &mut Budget) -
     }
 }
 
-/// Returns a payload as JSON, if its topic has a schema or is one of Sparkplug. `aliases` reads the certificate with a topic.
+/// Returns a payload as JSON, if its topic has a schema or is one of Sparkplug. `aliases` finds the birth for such a topic.
 pub fn payload_as_json(
     schemas: &Registry,
     topic: &str,
     payload: &[u8],
-    aliases: impl FnOnce(&str) -> Option<std::sync::Arc<Aliases>>,
+    aliases: impl FnOnce(Topic<'_>) -> Option<std::sync::Arc<Aliases>>,
 ) -> Option<Result<String, Fault>> {
     let budget = &mut Budget::for_view(payload.len());
     let (value, codec) = match schemas.for_topic(topic) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use schemas::Registry;
+use schemas::sparkplug::Topic;
 
 use crate::fault::Fault;
 use crate::formats::Aliases;
@@ -26,8 +27,8 @@ pub trait Host {
     }
     /// The schemas for [`crate::Statement::test`].
     fn schemas(&self) -> Arc<Registry>;
-    /// The metrics of the Sparkplug birth whose certificate has this topic.
-    fn aliases(&mut self, _certificate: &str) -> Option<Arc<Aliases>> {
+    /// The metrics of the Sparkplug birth that holds for a message to this topic.
+    fn aliases(&mut self, _topic: Topic<'_>) -> Option<Arc<Aliases>> {
         None
     }
     /// Counts values of a payload that a decoder has left without their name, content or time.

@@ -36,7 +36,7 @@ mod warnings;
 pub use dialect::Dialect;
 pub use event::{Column, Columns, EventType, source_name};
 pub use fault::Fault;
-pub use formats::{Aliases, declarations, payload_as_json};
+pub use formats::{Aliases, bd_seq, declarations, payload_as_json, seq};
 pub use functions::signatures;
 pub use host::{Host, KeyValueStore, MemoryScope};
 pub use input::Input;

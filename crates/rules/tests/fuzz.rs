@@ -193,9 +193,12 @@ fn fuzz_decoder(name: &str, [decode, encode]: [&str; 2], source: &str, json: &st
         else {
             return;
         };
-        // The JSON of a very large number is refused.
-        let Ok(again) = encoded(&value.to_json()) else { return assert!(value.to_json().len() > 200, "{value:?}") };
-        let again = result(&decode, &again).unwrap().0;
+        // The JSON of a very large number is refused, and so is a field of Sparkplug that does not fit its datatype.
+        let again = match encoded(&value.to_json()) {
+            Ok(again) => result(&decode, &again).unwrap().0,
+            Err(fault) if unknown > 0 && fault.to_string().contains("has no value of the datatype") => return,
+            Err(_) => return assert!(value.to_json().len() > 200, "{value:?}"),
+        };
         // Proto3 cannot encode that a field of another type has no value.
         if unknown == 0 || !source.contains("proto3") {
             assert_eq!(again.to_json(), value.to_json());

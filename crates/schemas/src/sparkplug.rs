@@ -21,7 +21,7 @@ pub fn payload_type() -> (&'static Messages, usize) {
 }
 
 /// A topic `spBv1.0/GROUP/TYPE/NODE[/DEVICE]`.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Topic<'a> {
     /// The prefix of a tenant, and a mountpoint. That of a certificate ends with [`CERTIFICATES`].
     prefix: &'a str,
@@ -43,19 +43,46 @@ impl<'a> Topic<'a> {
         })
     }
 
-    /// Parses the topic of a birth, but not that of its certificate.
-    pub fn of_birth(topic: &'a str) -> Option<Topic<'a>> {
-        Topic::parse(topic).filter(|it| it.is_birth() && !it.prefix.contains(CERTIFICATES))
+    /// Parses a topic, but not that of a certificate.
+    pub fn of_original(topic: &'a str) -> Option<Topic<'a>> {
+        Topic::parse(topic).filter(|it| !it.prefix.contains(CERTIFICATES))
+    }
+
+    /// Parses the topic of a certificate, and returns that of its birth.
+    pub fn of_certificate(topic: &'a str) -> Option<Topic<'a>> {
+        let topic = Topic::parse(topic).filter(Topic::is_birth)?;
+        Some(Topic { prefix: topic.prefix.strip_suffix(CERTIFICATES)?, ..topic })
     }
 
     pub fn is_birth(&self) -> bool {
         self.kind.ends_with("BIRTH")
     }
 
+    pub fn is_death(&self) -> bool {
+        self.kind.ends_with("DEATH")
+    }
+
+    pub fn is_of_device(&self) -> bool {
+        self.kind.starts_with('D')
+    }
+
+    /// The topic of the `NBIRTH` of its edge node.
+    pub fn edge_node(&self) -> Topic<'a> {
+        Topic { kind: "NBIRTH", source: self.source.split_once('/').map_or(self.source, |(node, _)| node), ..*self }
+    }
+
     /// The topic of the birth that names the aliases of this one.
     pub fn certificate(&self) -> String {
-        let birth = if self.kind.starts_with('D') { "/DBIRTH/" } else { "/NBIRTH/" };
-        [self.prefix, CERTIFICATES, NAMESPACE, self.group, birth, self.source].concat()
+        self.below_certificates("BIRTH/")
+    }
+
+    /// The same for the death that ends that birth.
+    pub fn death_certificate(&self) -> String {
+        self.below_certificates("DEATH/")
+    }
+
+    fn below_certificates(&self, kind: &str) -> String {
+        [self.prefix, CERTIFICATES, NAMESPACE, self.group, "/", &self.kind[..1], kind, self.source].concat()
     }
 }
 

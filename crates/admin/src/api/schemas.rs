@@ -5,8 +5,8 @@ use management::Admin;
 use management::access::records;
 use management::manifest::settling::settle;
 use management::refusal::run_blocking;
-use management::schemas::SchemaEntry;
 use management::schemas::draft::SchemaDraft;
+use management::schemas::{ListedSchema, SchemaEntry};
 use mqtt::tenant;
 use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
@@ -19,7 +19,7 @@ use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_tab
 static TURN: Mutex<()> = Mutex::const_new(());
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/payload_schemas" [Tenants] list, "Lists the schemas of payloads, without the texts of their files." -> Vec<SchemaEntry>;
+    GET "/api/v4/payload_schemas" [Tenants] list, "Lists the schemas of payloads, without the texts of their files." -> Vec<ListedSchema>;
     POST "/api/v4/payload_schemas" [Tenants] create, "Creates a schema. Fields: name, type, files, message, topic." (SchemaEntry) -> SchemaEntry;
     GET "/api/v4/payload_schemas/{name}" [Tenants] show, "Returns a schema with its files." -> SchemaEntry;
     PUT "/api/v4/payload_schemas/{name}" [Tenants] update, "Replaces the given fields of a schema." (SchemaEntry) -> SchemaEntry;
@@ -29,8 +29,13 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     let draft = SchemaDraft::new(&admin.node);
     let own = draft.names().filter(|name| request.namespace.includes(tenant::of(name)));
-    let mut all = Vec::from_iter(own.filter_map(|name| Some(SchemaEntry::new(name, draft.get(name)?))));
-    all.iter_mut().flat_map(|it| it.files.values_mut()).for_each(String::clear);
+    let mut all = Vec::from_iter(own.filter_map(|name| {
+        Some(ListedSchema {
+            entry: SchemaEntry::new(name, draft.get(name)?),
+            error: admin.integration.schemas.error(name),
+        })
+    }));
+    all.iter_mut().flat_map(|it| it.entry.files.values_mut()).for_each(String::clear);
     Answer::data(&all)
 }
 

@@ -21,7 +21,8 @@ pub(crate) const JOB_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 /// The data that no export has. Scripts read the path from standard output, so this goes to standard error.
 pub(super) const NOT_EXPORTED: &str = "Not in an export: sessions and their queues, the messages of streams and declared queues, delayed \
-    messages, the buffers and dead letters of rules, the files in etc, and the plugins and modules that each node has loaded.\n";
+    messages, the buffers and dead letters of rules, the births of Sparkplug, the files in etc, and the plugins \
+    and modules that each node has loaded.\n";
 
 const EXPORT: Command =
     command("data export", "Export users, acls, bans, accounts, rules and retained messages to a file")

@@ -11,7 +11,7 @@ use super::parameter::{Parameter, flag, option};
 use super::term::{pairs, printable_lines};
 use super::{proto_files, table};
 
-const COLUMNS: &str = "name tenant type message topic";
+const COLUMNS: &str = "name tenant type message topic error";
 const OPTIONS: &[Parameter] = &[
     option("protobuf", "FILE", "a .proto file, which is uploaded with its imports"),
     option("message", "NAME", "the type of a payload"),

@@ -21,6 +21,7 @@ use super::rule_set::{events_matching_topics, message_filters};
 use super::run::ActionInput;
 use crate::definition::OnActionFailed;
 use crate::delivery::{BoxFuture, KeyOrdering, Outcome, Record, Sink, SinkLimits, order_key};
+use crate::schemas::Received;
 use crate::sinks::data::{FOREIGN, Format, PartReader, PartWriter};
 
 /// The buffer for the failed events of a rule is named with this prefix and the rule id.
@@ -114,7 +115,7 @@ impl RerunSink {
             return Err("FROM of the rule no longer selects it".into());
         }
         let (schemas, memories) = (self.memories.schemas.registry(), &mut self.memories.clone_for_shard());
-        memories.received = origin.message.map(|message| message.created);
+        memories.received = origin.message.map(|message| Received::new(message.created, message.payload));
         let mut input = Input::new(&columns);
         input.schemas = &schemas;
         let mut host = EventHost { node: &self.node, client_id: origin.client_id, memories };

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use broker::Event;
-use mqtt::Epoch;
 use parking_lot::Mutex;
 use rules::{Aliases, Host, KeyValueStore, MemoryScope};
+use schemas::sparkplug::Topic;
 
+use crate::schemas::Received;
 use crate::schemas::Schemas;
 
 const NODE_MEMORY_BYTES: usize = 64 << 20;
@@ -22,7 +23,7 @@ pub(super) struct RuleStores {
     pub connections: HashMap<String, KeyValueStore>,
     pub schemas: Arc<Schemas>,
     /// The time at which the message came, if the rules run on it later.
-    pub received: Option<Epoch>,
+    pub received: Option<Received>,
     /// True for a test or a dry run, which counts nothing.
     is_trial: bool,
 }
@@ -95,8 +96,8 @@ impl Host for EventHost<'_> {
         self.memories.schemas.registry().clone()
     }
 
-    fn aliases(&mut self, certificate: &str) -> Option<Arc<Aliases>> {
-        self.memories.schemas.aliases(certificate, self.memories.received)
+    fn aliases(&mut self, topic: Topic<'_>) -> Option<Arc<Aliases>> {
+        self.memories.schemas.aliases(topic, self.memories.received)
     }
 
     fn count_unknown_values(&mut self, topic: &str, count: u64) {

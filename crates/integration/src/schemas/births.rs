@@ -8,32 +8,33 @@ use mqtt::{Epoch, Message, MessageRef, tenant};
 use node::{AckHold, Node, RecordKind};
 use parking_lot::Mutex;
 use rules::Aliases;
+use schemas::sparkplug::Topic;
 use tokio::sync::Notify;
 
 use super::certifier::keeps_certificates;
+use super::history::{History, Life, Mark, Received};
 
-/// The id of a record is the topic of the birth's certificate, and its value a [`Birth`].
+/// The id of a record is the topic of the certificate of a birth or a death, and its value a [`History`].
 pub const BIRTHS: RecordKind = RecordKind("birth1");
 const ID_BYTES_MAX: usize = 1_024;
 const VALUE_BYTES_MAX: usize = 8 << 20;
-/// The memory of an entry beside its id and its value.
-const ENTRY_BYTES: usize = 512;
+/// The memory of an entry beside its id and the texts of its value.
+const ENTRY_BYTES: usize = 1_536;
 /// All records may take this part of the node's memory. Tenants add none beyond half of that, or beyond their own limit.
 const MEMORY_SHARE: u64 = 8;
 const TENANT_BYTES_MAX: usize = 16 << 20;
 /// The cache of decoded births is emptied at this size.
 const DECODED_BYTES_MAX: usize = 32 << 20;
+/// Each millisecond has this many values of [`Mark::order`].
+const ORDERS_PER_MS: u64 = 1_000;
 /// The records of other nodes count towards the limits after this time.
 const RECOUNT_PAUSE: Duration = Duration::from_secs(5);
 
-/// The value of a record: two times of eight bytes, and the rest.
-struct Birth<'a> {
-    /// The messages from this time on have these metrics. A birth that repeats them keeps the time.
-    since: u64,
-    /// The time of the latest birth.
-    at: u64,
-    /// See [`rules::declarations`].
-    declarations: &'a [u8],
+/// The time of a birth or a death, and its [`Mark::earlier`].
+#[derive(Clone, Copy)]
+pub(super) struct Arrival {
+    pub at: Epoch,
+    pub earlier: u64,
 }
 
 pub(super) struct Births {
@@ -49,13 +50,15 @@ struct Writing {
     unwritten: HashMap<String, Option<Arc<[u8]>>>,
     /// The acknowledgements that wait for them.
     holds: Vec<Arc<AckHold>>,
+    /// The latest [`Mark::order`] that this node has given.
+    order: u64,
     bytes: usize,
     bytes_of_tenants: HashMap<String, usize>,
 }
 
 #[derive(Default)]
 struct DecodedBirths {
-    by_id: HashMap<String, Decoded>,
+    by_id: HashMap<String, Arc<Decoded>>,
     bytes: usize,
 }
 
@@ -63,7 +66,7 @@ struct DecodedBirths {
 struct Decoded {
     record: Option<Arc<[u8]>>,
     certificate: Option<Message>,
-    since: u64,
+    history: History,
     aliases: Arc<Aliases>,
 }
 
@@ -89,23 +92,70 @@ impl Births {
     }
 
     /// Takes a birth, which holds on this node at once. One that cannot be recorded ends the one before it.
-    pub(super) fn record(&self, id: String, birth: &MessageRef<'_>) -> Result<(), String> {
+    pub(super) fn record(
+        &self,
+        topic: Topic<'_>,
+        payload: &[u8],
+        publisher: &[u8],
+        arrival: Arrival,
+    ) -> Result<(), String> {
         let Some(node) = self.node.upgrade() else { return Ok(()) };
-        let declarations = rules::declarations(birth.payload).map_err(|why| format!("it does not decode: {why}"));
+        let (id, deaths_id) = (topic.certificate(), topic.death_certificate());
+        if payload.is_empty() {
+            return [id, deaths_id].into_iter().try_for_each(|id| self.put(&node, &mut self.writing.lock(), id, None));
+        }
+        let (declarations, bd_seq) = (rules::declarations(payload), rules::bd_seq(payload));
+        let outcome = declarations.as_ref().map(drop).map_err(|why| format!("it does not decode: {why}"));
+        let edge_birth = topic.is_of_device().then(|| self.decoded(&node, &topic.edge_node().certificate())).flatten();
+        let session = edge_birth.map(|it| it.history.latest().order);
         let mut writing = self.writing.lock();
-        let before = writing.stored(&node, &id);
-        let outcome = declarations.and_then(|declarations| {
-            let value =
-                (!declarations.is_empty()).then(|| Birth::after(before.as_deref(), &declarations, birth.created));
-            writing.admit(&node, &id, before.as_deref(), value.as_deref()).map(|()| value)
-        });
-        let value = outcome.as_ref().ok().and_then(|value| value.as_deref().map(Arc::from));
-        // An unchanged birth is written too, as it must win against one that is still on its way from another node.
+        let mut births = writing.history(&node, &id);
+        let edge_death = writing.history(&node, &topic.edge_node().death_certificate()).latest();
+        let mark = writing.mark(arrival, session.unwrap_or(0), births.latest().order.max(edge_death.order));
+        births.add_birth(mark, declarations.unwrap_or_default(), bd_seq, publisher);
+        self.put(&node, &mut writing, id, Some(&births)).and(outcome)
+    }
+
+    /// Takes a death, if it `ends` the latest birth. It has its own record, so that it cannot replace a birth of another node.
+    pub(super) fn end(&self, topic: Topic<'_>, arrival: Arrival, ends: impl FnOnce(&History) -> bool) {
+        let Some(node) = self.node.upgrade() else { return };
+        let (id, deaths_id) = (topic.certificate(), topic.death_certificate());
+        let births = self.decoded(&node, &id);
+        let none = History::default();
+        let births = births.as_ref().map_or(&none, |it| &it.history);
+        // An edge node without a birth may have devices with one.
+        if !ends(births) || topic.is_of_device() && *births == none {
+            return;
+        }
+        let mut writing = self.writing.lock();
+        let mut deaths = writing.history(&node, &deaths_id);
+        deaths.add(writing.mark(arrival, births.latest().order, deaths.latest().order));
+        if self.put(&node, &mut writing, deaths_id, Some(&deaths)).is_err() {
+            drop(self.put(&node, &mut writing, id, None));
+        }
+    }
+
+    /// Records a certificate that is about to be deleted, if it is later than its record.
+    pub(super) fn adopt(&self, certificate: &Message) -> Result<(), String> {
+        let (Some(node), id) = (self.node.upgrade(), certificate.view().topic) else { return Ok(()) };
+        let mut writing = self.writing.lock();
+        let record = writing.stored(&node, id);
+        if Topic::of_certificate(id).is_none() || !is_later(certificate, record.as_deref()) {
+            return Ok(());
+        }
+        self.put(&node, &mut writing, id.to_owned(), Some(&history_of(record.as_deref(), Some(certificate))))
+    }
+
+    /// Changes a record. One that is beyond a limit is deleted.
+    fn put(&self, node: &Node, writing: &mut Writing, id: String, history: Option<&History>) -> Result<(), String> {
+        let (before, value) = (writing.stored(node, &id), history.map(History::encode));
+        let outcome = writing.admit(node, &id, before.as_deref(), value.as_deref());
+        let value = value.filter(|_| outcome.is_ok()).map(Arc::from);
         if value.is_some() || before.is_some() {
             writing.unwritten.insert(id, value);
             self.has_unwritten.notify_one();
         }
-        outcome.map(drop)
+        outcome
     }
 
     /// Keeps a guard until the births so far are written.
@@ -114,7 +164,8 @@ impl Births {
         self.has_unwritten.notify_one();
     }
 
-    async fn write(&self) {
+    /// Returns when the changes so far are written.
+    pub(super) async fn write(&self) {
         let Some(node) = self.node.upgrade() else { return };
         let (batch, _holds) = {
             let mut writing = self.writing.lock();
@@ -139,63 +190,84 @@ impl Births {
     }
 
     /// The aliases for a message that comes now, or that was `received` earlier.
-    pub(super) fn aliases(&self, id: &str, received: Option<Epoch>) -> Option<Arc<Aliases>> {
-        let node = self.node.upgrade()?;
-        let record = self.writing.lock().stored(&node, id);
-        let certificate = later_certificate(&node, id, record.as_deref());
-        let holds = |it: &Decoded| received.is_none_or(|at| at.0 >= it.since).then(|| it.aliases.clone());
-        if let Some(known) = self.decoded.lock().by_id.get(id).filter(|it| it.is_of(&record, &certificate)) {
-            return holds(known);
+    pub(super) fn aliases(&self, topic: Topic<'_>, received: Option<Received>) -> Option<Arc<Aliases>> {
+        fn life([births, deaths]: &[Option<Arc<Decoded>>; 2]) -> Life<'_> {
+            Life { births: births.as_ref().map(|it| &it.history), deaths: deaths.as_ref().map(|it| &it.history) }
         }
-        let new = Decoded::new(record, certificate)?;
-        let (aliases, mut decoded) = (holds(&new), self.decoded.lock());
+        let node = self.node.upgrade()?;
+        let records =
+            |topic: Topic<'_>| [topic.certificate(), topic.death_certificate()].map(|id| self.decoded(&node, &id));
+        let (own, edge_node) = (records(topic), topic.is_of_device().then(|| records(topic.edge_node())));
+        life(&own).holds_for(received, edge_node.as_ref().map(life)).then_some(())?;
+        own[0].as_ref().map(|it| it.aliases.clone())
+    }
+
+    fn decoded(&self, node: &Node, id: &str) -> Option<Arc<Decoded>> {
+        let (record, certificate) = (self.writing.lock().stored(node, id), certificate(node, id));
+        if record.is_none() && certificate.is_none() {
+            return None;
+        } else if let Some(known) = self.decoded.lock().by_id.get(id).filter(|it| it.is_of(&record, &certificate)) {
+            return Some(known.clone());
+        }
+        let history = history_of(record.as_deref(), certificate.as_ref());
+        // A birth that does not decode has no aliases.
+        let aliases = Arc::new(Aliases::of_birth(&history.declarations).unwrap_or_default());
+        let certificate_bytes = certificate.as_ref().map_or(0, |it| it.as_bytes().len());
+        let bytes = 2 * (ENTRY_BYTES + id.len() + history.declarations.len()) + certificate_bytes + aliases.bytes();
+        let (new, mut decoded) = (Arc::new(Decoded { record, certificate, history, aliases }), self.decoded.lock());
         if decoded.bytes > DECODED_BYTES_MAX {
             *decoded = DecodedBirths::default();
         }
-        let certificate_bytes = new.certificate.as_ref().map_or(0, |it| it.as_bytes().len());
-        decoded.bytes +=
-            entry_bytes(id, Some(new.record.as_deref().unwrap_or_default())) + certificate_bytes + new.aliases.bytes();
-        decoded.by_id.insert(id.to_owned(), new);
-        aliases
+        decoded.bytes += bytes;
+        decoded.by_id.insert(id.to_owned(), new.clone());
+        Some(new)
     }
 }
 
-/// Returns the certificate of a birth that no record has: release 0.6 has kept it, or it is beyond a limit. A message that a client
-/// has retained there has a publisher.
-fn later_certificate(node: &Node, id: &str, record: Option<&[u8]>) -> Option<Message> {
+fn certificate(node: &Node, id: &str) -> Option<Message> {
     keeps_certificates(&node.settings()).then_some(())?;
     let (certificate, _) = node.retained().find(id)?;
+    (certificate.view().publisher.is_empty() && Topic::of_certificate(id).is_some()).then_some(certificate)
+}
+
+/// True for the certificate of a birth that no record has: release 0.6 has kept it, or it is beyond a limit. A message that a client
+/// has retained there has a publisher.
+fn is_later(certificate: &Message, record: Option<&[u8]>) -> bool {
     let MessageRef { publisher, created, .. } = certificate.view();
-    let is_later = publisher.is_empty() && record.and_then(Birth::decode).is_none_or(|it| it.at < created.0);
-    is_later.then_some(certificate)
+    publisher.is_empty() && record.and_then(History::decode).is_none_or(|it| it.latest().at < created.0)
+}
+
+/// The births of a record, and that of a later certificate.
+fn history_of(record: Option<&[u8]>, certificate: Option<&Message>) -> History {
+    let mut history = record.and_then(History::decode).unwrap_or_default();
+    if let Some(birth) = certificate.filter(|it| is_later(it, record)).map(Message::view) {
+        // Within a millisecond a `DBIRTH` follows its `NBIRTH`, and data may belong to the birth before.
+        let is_of_device = Topic::parse(birth.topic).is_some_and(|it| it.is_of_device());
+        let order = birth.created.0 * ORDERS_PER_MS + u64::from(is_of_device);
+        let mark = Mark { at: birth.created.0, earlier: record.map_or(0, |_| u64::MAX), order, session: 0 };
+        let declarations = rules::declarations(birth.payload).unwrap_or_default();
+        history.add_birth(mark, declarations, rules::bd_seq(birth.payload), b"");
+    }
+    history
 }
 
 fn entry_bytes(id: &str, value: Option<&[u8]>) -> usize {
-    value.map_or(0, |value| ENTRY_BYTES + id.len() + value.len())
-}
-
-impl Birth<'_> {
-    fn decode(value: &[u8]) -> Option<Birth<'_>> {
-        let (since, rest) = value.split_first_chunk()?;
-        let (at, declarations) = rest.split_first_chunk()?;
-        Some(Birth { since: u64::from_be_bytes(*since), at: u64::from_be_bytes(*at), declarations })
-    }
-
-    /// Returns the record that follows another.
-    fn after(before: Option<&[u8]>, declarations: &[u8], Epoch(at): Epoch) -> Vec<u8> {
-        let since = match before.and_then(Birth::decode) {
-            Some(before) if before.declarations == declarations => before.since,
-            // A message of this millisecond may belong to either birth.
-            Some(_) => at + 1,
-            None => at,
-        };
-        [&since.to_be_bytes(), &at.to_be_bytes(), declarations].concat()
-    }
+    value.map_or(0, |value| ENTRY_BYTES + id.len() + History::text_bytes(value))
 }
 
 impl Writing {
     fn stored(&self, node: &Node, id: &str) -> Option<Arc<[u8]>> {
         self.unwritten.get(id).cloned().unwrap_or_else(|| node.records(BIRTHS).get(id))
+    }
+
+    fn history(&self, node: &Node, id: &str) -> History {
+        history_of(self.stored(node, id).as_deref(), certificate(node, id).as_ref())
+    }
+
+    /// Returns a mark that follows all of this node, the birth of its `session`, and the one with the order `after`.
+    fn mark(&mut self, Arrival { at: Epoch(at), earlier }: Arrival, session: u64, after: u64) -> Mark {
+        self.order = self.order.max(at * ORDERS_PER_MS).max(session).max(after) + 1;
+        Mark { at, earlier, order: self.order, session }
     }
 
     /// Counts the change of a record, unless it grows beyond a limit.
@@ -224,34 +296,9 @@ impl Writing {
 }
 
 impl Decoded {
-    /// A birth that does not decode has no aliases.
-    fn new(record: Option<Arc<[u8]>>, certificate: Option<Message>) -> Option<Decoded> {
-        let later = certificate.as_ref().map(Message::view).map(|birth| {
-            Birth::after(record.as_deref(), &rules::declarations(birth.payload).unwrap_or_default(), birth.created)
-        });
-        let Birth { since, declarations, .. } = Birth::decode(later.as_deref().or(record.as_deref())?)?;
-        let aliases = Arc::new(Aliases::of_birth(declarations).unwrap_or_default());
-        Some(Decoded { record, certificate, since, aliases })
-    }
-
     fn is_of(&self, record: &Option<Arc<[u8]>>, certificate: &Option<Message>) -> bool {
         let address = |it: &Message| it.as_bytes().as_ptr();
         self.record.as_ref().map(|it| it.as_ptr()) == record.as_ref().map(|it| it.as_ptr())
             && self.certificate.as_ref().map(address) == certificate.as_ref().map(address)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_other_metrics_move_the_time_from_which_a_birth_holds() {
-        let mut record = None::<Vec<u8>>;
-        for (declarations, at, since) in [(b"a", 10, 10), (b"a", 20, 10), (b"b", 30, 31), (b"b", 40, 31)] {
-            record = Some(Birth::after(record.as_deref(), declarations, Epoch(at)));
-            let birth = record.as_deref().and_then(Birth::decode).unwrap();
-            assert_eq!((birth.since, birth.at, birth.declarations), (since, at, &declarations[..]));
-        }
     }
 }

@@ -8,6 +8,7 @@ use mqtt::{Epoch, Message, MessageRef};
 use node::{Node, Observer};
 use schemas::sparkplug::{CERTIFICATES, NAMESPACE, Topic};
 
+use super::Schemas;
 use crate::rewriting::ModuleObserver;
 
 /// Maximum number of the levels of a mountpoint.
@@ -50,7 +51,7 @@ impl Observer for Certifier {
 
     fn on_event(&mut self, event: &Event<'_>, _: Epoch) {
         let Event::Published { message, .. } = event else { return };
-        let Some(birth) = Topic::of_birth(message.topic) else { return };
+        let Some(birth) = Topic::of_original(message.topic).filter(Topic::is_birth) else { return };
         let topic = &birth.certificate();
         // A lifetime of its own exempts it from `retainer.expiry_interval`.
         let certificate = MessageRef { topic, retain: true, expiry: Some(u32::MAX), publisher: b"", ..**message };
@@ -88,13 +89,23 @@ pub fn keeps_certificates(settings: &config::Settings) -> bool {
     settings.retainer.enabled && settings.modules.loaded.is_on(Certifier::NAME)
 }
 
-/// Deletes all certificates. Once births are not retained, nobody can tell whether they are the latest.
-pub async fn delete_certificates(node: &Node) {
+/// Deletes all certificates. Once births are not retained, nobody can tell whether they are the latest. The records take over
+/// the births that they lack.
+pub async fn delete_certificates(node: &Node, schemas: &Schemas) {
     let mut last = None::<Message>;
     loop {
         let mut batch = node.retained().messages_after(last.as_ref().map(|it| it.view().topic), SCAN_STEP);
-        let topics = batch.iter().map(|it| it.view().topic).filter(|topic| topic.contains(CERTIFICATES));
-        let topics = topics.map(str::to_owned).collect();
+        let mut topics = Vec::new();
+        for certificate in batch.iter().filter(|it| it.view().topic.contains(CERTIFICATES)) {
+            let topic = certificate.view().topic;
+            if let Err(why) = schemas.births.adopt(certificate) {
+                schemas.count_unrecorded_birth(topic, &why);
+            }
+            topics.push(topic.to_owned());
+        }
+        if !topics.is_empty() {
+            schemas.births.write().await;
+        }
         node.delete_retained(topics).await;
         let Some(next) = batch.pop() else { return };
         last = Some(next);

@@ -13,14 +13,14 @@ pub(super) fn prepare_nothing<'a>(_: &'a Plugins, _: &'a PluginChange) -> Prepar
 pub(super) fn prepare_retainer<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
     Ok(Box::pin(async {
         admin.node.configure_retainer(&change.after).await;
-        delete_unkept_certificates(&admin.node, change).await;
+        delete_unkept_certificates(admin, change).await;
     }))
 }
 
-async fn delete_unkept_certificates(node: &node::Node, change: &PluginChange) {
+async fn delete_unkept_certificates(admin: &crate::Admin, change: &PluginChange) {
     use integration::schemas::{delete_certificates, keeps_certificates};
     if keeps_certificates(&change.before) && !keeps_certificates(&change.after) {
-        delete_certificates(node).await;
+        delete_certificates(&admin.node, &admin.integration.schemas).await;
     }
 }
 
@@ -65,7 +65,7 @@ pub(super) fn prepare_sparkplug<'a>(
     let observer = admin.integration.sparkplug.prepare(&change.after.modules)?;
     Ok(Box::pin(async {
         admin.integration.sparkplug.apply(observer);
-        delete_unkept_certificates(&admin.node, change).await;
+        delete_unkept_certificates(admin, change).await;
     }))
 }
 

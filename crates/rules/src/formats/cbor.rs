@@ -8,7 +8,7 @@ use num_bigint::{BigInt, Sign};
 use super::number::{Number, float, short_float};
 use super::{Outcome, base64, deeper, invalid, take, text};
 use crate::fault::{Budget, Fault};
-use crate::value::{VALUE_BYTES, Value, number};
+use crate::value::{Object, VALUE_BYTES, Value, number};
 
 /// The first bytes of floats with 32 and 64 bits.
 const SINGLE: u8 = 0xFA;
@@ -53,7 +53,7 @@ fn item<'r>(rest: &mut &'r [u8], budget: &mut Budget, depth: usize) -> Outcome<V
         Header::Simple(simple::FALSE) => Value::Bool(false),
         Header::Simple(simple::TRUE) => Value::Bool(true),
         Header::Simple(simple::NULL | simple::UNDEFINED) => Value::Null,
-        Header::Simple(other) => Value::Int(other.into()),
+        Header::Simple(other) => return invalid(&format!("the simple value {other} has no meaning")),
         Header::Text(Some(len)) => text(take(rest, len as u64)?)?,
         first @ Header::Text(None) => text(&string(first, rest)?)?.into_owned(),
         first @ Header::Bytes(_) => base64(&string(first, rest)?),
@@ -89,7 +89,11 @@ fn item<'r>(rest: &mut &'r [u8], budget: &mut Budget, depth: usize) -> Outcome<V
                 let value = item(rest, budget, depth).map_err(|fault| fault.within(&key.escape_ascii().to_string()))?;
                 members.push((key, value));
             }
-            Value::Object(members.into())
+            let (count, object) = (members.len(), Object::from(members));
+            if object.iter().len() < count {
+                return invalid("two keys of a map are the same as texts");
+            }
+            Value::Object(object)
         }
         Header::Break => return invalid("it is no CBOR"),
     })

@@ -5,7 +5,7 @@ mod read;
 mod write;
 
 use prost::encoding::WireType;
-pub(super) use read::{decode, raw_field};
+pub(super) use read::{RawField, decode, raw_field};
 use schemas::FieldType;
 pub(super) use write::encode;
 

@@ -12,19 +12,20 @@ use schemas::sparkplug::{Topic, payload_type};
 use super::protobuf;
 use crate::fault::{Budget, Fault};
 use crate::value::{VALUE_BYTES, Value};
-use datatypes::{add_value, remove_value, unsigned};
-pub use raw::declarations;
+use datatypes::{DATA_SET, add_value, remove_value, unsigned};
+pub use raw::{bd_seq, declarations, seq};
 
 const MEMBERS: &[&str] = &["template_value", "metrics"];
 
 /// The metrics of one birth, or the members of one template in it.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 pub struct Aliases {
+    /// The name is empty if a birth gives the alias to several metrics.
     names: BTreeMap<u64, Box<[u8]>>,
     declared: BTreeMap<Box<[u8]>, Declared>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 struct Declared {
     datatype: Option<i64>,
     members: Aliases,
@@ -47,11 +48,11 @@ impl Aliases {
 pub(crate) fn decode<'r>(
     topic: Option<Topic<'_>>,
     bytes: &'r [u8],
-    aliases: impl FnOnce(&str) -> Option<Arc<Aliases>>,
+    aliases: impl FnOnce(Topic<'_>) -> Option<Arc<Aliases>>,
     budget: &mut Budget,
 ) -> Result<Value<'r>, Fault> {
     let mut payload = read(bytes, budget)?;
-    let birth = topic.filter(|it| !it.is_birth()).and_then(|it| aliases(&it.certificate()));
+    let birth = topic.filter(|it| !it.is_birth()).and_then(aliases);
     let has_time = payload.get("timestamp").is_some();
     complete_all(items(&mut payload, &["metrics"]), birth.as_deref(), has_time, budget)?;
     Ok(payload)
@@ -78,7 +79,7 @@ fn complete_all(
 ) -> Result<(), Fault> {
     for metric in metrics {
         let of_alias = birth.and_then(|it| it.names.get(&unsigned(metric.get("alias")?)?));
-        let name = name(metric).or(of_alias.map(|it| &**it));
+        let name = name(metric).or(of_alias.map(|it| &**it).filter(|it| !it.is_empty()));
         let declared = birth.and_then(|it| it.declared.get(name?));
         let datatype = datatype(metric.get("datatype")).or_else(|| declared?.datatype);
         budget.spend_bytes(name.map_or(0, <[u8]>::len))?;
@@ -123,9 +124,10 @@ fn flatten_into<'r>(
                 flatten_into(all, items(&mut metric, MEMBERS), prefix.as_deref(), time.as_ref(), budget)?;
             }
             None => {
+                let may_be_table = datatype(metric.get("datatype")).is_none_or(|it| it == DATA_SET);
                 let Value::Object(members) = &mut metric else { continue };
                 members.remove(b"name");
-                let table = members.remove(b"dataset_value");
+                let table = may_be_table.then(|| members.remove(b"dataset_value")).flatten();
                 for (key, value) in [("name", path.map(Value::from)), ("timestamp", time), ("value", table)] {
                     value.into_iter().for_each(|value| set(&mut metric, key, value));
                 }
@@ -136,19 +138,19 @@ fn flatten_into<'r>(
     Ok(())
 }
 
-/// A member such as `int_value` wins. Otherwise `value` is put into the one of its datatype.
+/// `value` is put into the member of its datatype, such as `int_value`, and wins against what is there.
 pub(crate) fn encode(payload: &Value<'_>, budget: &mut Budget) -> Result<Vec<u8>, Fault> {
     let ((types, at), mut payload) = (payload_type(), payload.clone());
-    remove_values(items(&mut payload, &["metrics"]))?;
+    remove_values(items(&mut payload, &["metrics"]), budget)?;
     protobuf::encode(types, at, &payload, budget)
 }
 
-fn remove_values(metrics: &mut [Value<'_>]) -> Result<(), Fault> {
+fn remove_values(metrics: &mut [Value<'_>], budget: &mut Budget) -> Result<(), Fault> {
     for metric in metrics {
         let datatype = datatype(metric.get("datatype"));
-        remove_value(metric, datatype)?;
-        remove_values(items(metric, MEMBERS))?;
-        for_each_part(metric, &mut remove_value)?;
+        remove_value(metric, datatype, budget)?;
+        remove_values(items(metric, MEMBERS), budget)?;
+        for_each_part(metric, &mut |part, datatype| remove_value(part, datatype, budget))?;
     }
     Ok(())
 }

@@ -55,7 +55,7 @@ fn decode<'r>(codec: Codec<'r>, argument: usize, call: &mut Call<'r, '_>) -> Cal
 fn spb_decode<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     let (topic, bytes) = (call.value(0).as_str().and_then(Topic::parse), call.bytes(1)?);
     let payload = call.value(1);
-    let aliases = |certificate: &str| call.host.aliases(certificate);
+    let aliases = |topic: Topic<'_>| call.host.aliases(topic);
     let decoded = match payload {
         Value::Text(Cow::Borrowed(bytes)) => sparkplug::decode(topic, bytes, aliases, call.budget),
         _ => sparkplug::decode(topic, bytes, aliases, call.budget).map(Value::into_owned),

@@ -51,6 +51,8 @@ fn protobuf_is_decoded_without_loss_and_an_error_names_its_field() {
         Ints 088080808080808080800110FFFFFFFFFFFFFFFFFF011803 => {"zigzag":-2,"signed":-9223372036854775808,"large":18446744073709551615}
         Ints 7801 => {"zigzag":0,"signed":0,"large":0}
         Misc 0A02FF00150000C07F1A0408011005 => {"single":"NaN","raw":"/wA=","at":"1970-01-01T00:00:01.000000005Z"}
+        Ints 188380808010 => {"zigzag":-2,"signed":0,"large":0}
+        Misc 1A06108094EBDC03 => {"single":0.0,"raw":"","at":{"seconds":0,"nanos":1000000000}}
         Misc 15C3F5AA41 => {"single":21.37,"raw":""}
         Lists 0A020102080312050807120161 => {"names":{"7":"a"},"list":[1,2,3]}
         Choice 1201610801 => {"mode":"ON"}
@@ -166,6 +168,9 @@ fn cbor_is_decoded_without_loss() {
         82D81C6161D81D00 => !references to shared values
         A1A1010203 => !a map cannot be a key
         A181A003 => !a map cannot be a key
+        A20101613102 => !two keys of a map are the same
+        A24161016459513D3D02 => !two keys of a map are the same
+        E5 => !the simple value 5
         0101 => !further bytes follow"#;
     check(table, |hex| value_of("cbor_decode(payload)", bytes(hex)));
 }
@@ -181,7 +186,7 @@ fn metrics(json: &str) -> Vec<u8> {
 /// Returns the list of `spb_metrics` as `NAME=VALUE@TIME`, and the number of unknown metrics.
 fn readings(birth: Option<&[u8]>, data: &[u8]) -> (String, u64) {
     let (topic, budget) = (Topic::parse("spBv1.0/g/NDATA/n"), &mut Budget::new(0));
-    let aliases = |_: &str| birth.map(|birth| Arc::new(Aliases::of_birth(&declarations(birth).unwrap()).unwrap()));
+    let aliases = |_: Topic<'_>| birth.map(|birth| Arc::new(Aliases::of_birth(&declarations(birth).unwrap()).unwrap()));
     let payload = sparkplug::decode(topic, data, aliases, budget).unwrap();
     let Value::Array(all) = sparkplug::flatten(payload, budget).unwrap() else { panic!("it is a list") };
     let line = |metric: &Value<'_>| {
@@ -197,8 +202,8 @@ fn a_metric_gets_the_name_and_the_type_of_its_birth() {
     let birth = metrics(r#"{"name": "depth", "alias": 4, "datatype": 2, "value": -7}"#);
     let data = metrics(r#"{"alias": 4, "int_value": 65535}, {"alias": 5, "is_null": true}"#);
     let shown = |topic, payload| {
-        let aliases = |certificate: &str| {
-            assert_eq!(certificate, "$sparkplug/certificates/spBv1.0/g/DBIRTH/n/d");
+        let aliases = |topic: Topic<'_>| {
+            assert_eq!(topic.certificate(), "$sparkplug/certificates/spBv1.0/g/DBIRTH/n/d");
             Some(Arc::new(Aliases::of_birth(&birth).unwrap()))
         };
         payload_as_json(&Default::default(), topic, payload, aliases).map(Result::unwrap)
@@ -229,24 +234,63 @@ fn members_of_templates_get_their_paths_signs_and_times() {
 #[test]
 fn a_value_is_right_by_its_datatype_or_absent() {
     let table = r#"
-        "datatype": 1, "int_value": 249 => m=-7
-        "datatype": 1, "int_value": 4294967289 => m=-7
-        "datatype": 1, "int_value": 300 => m=
-        "datatype": 5, "int_value": 300 => m=
-        "datatype": 7, "long_value": 4294967289 => m=4294967289
-        "datatype": 9, "int_value": 1 => m=
-        "int_value": 1 => m=
-        "bytes_value": "6KA=" => m=
-        "double_value": 1.5 => m=1.5
-        "datatype": 17, "bytes_value": "6KA=" => m="6KA="
-        "datatype": 23, "bytes_value": "6KA=" => m=[-24344]
-        "datatype": 32, "bytes_value": "AwAAAKA=" => m=[true,false,true]
-        "datatype": 33, "bytes_value": "YQBiYwA=" => m=["a","bc"]
-        "datatype": 23, "bytes_value": "6A==" => m="#;
-    check(table, |fields| {
-        let (line, unknown) = readings(None, &metrics(&format!(r#"{{"name": "m", "timestamp": 1, {fields}}}"#)));
-        assert_eq!(unknown, u64::from(line == "m=@1"), "{fields}");
+        1 "int_value": 249 => m=-7
+        1 "int_value": 4294967289 => m=-7
+        1 "int_value": 300 => m=
+        5 "int_value": 300 => m=
+        7 "int_value": 4294967289 => m=4294967289
+        7 "long_value": 4294967289 => m=4294967289
+        7 "long_value": 4294967296 => m=
+        4 "int_value": 4294967289 => m=
+        13 "int_value": 7 => m=
+        3 "double_value": 1.5 => m=
+        3 "dataset_value": {} => m=
+        9 "int_value": 1 => m=
+        11 "string_value": "true" => m=
+        99 "double_value": 1.5 => m=
+        0 "int_value": 1 => m=
+        0 "bytes_value": "6KA=" => m=
+        0 "double_value": 1.5 => m=1.5
+        17 "bytes_value": "6KA=" => m="6KA="
+        23 "bytes_value": "6KA=" => m=[-24344]
+        32 "bytes_value": "AwAAAKA=" => m=[true,false,true]
+        33 "bytes_value": "YQBiYwA=" => m=["a","bc"]
+        23 "bytes_value": "6A==" => m="#;
+    check(table, |case| {
+        let (datatype, field) = case.split_once(' ').unwrap();
+        let birth = metrics(&format!(r#"{{"name": "m", "datatype": {datatype}}}"#));
+        let (line, unknown) = readings(Some(&birth), &metrics(&format!(r#"{{"name": "m", "timestamp": 1, {field}}}"#)));
+        assert_eq!(unknown, u64::from(line == "m=@1"), "{case}");
         line.replace("@1", "")
+    });
+}
+
+#[test]
+fn what_a_birth_says_in_two_ways_is_unknown() {
+    let data = metrics(r#"{"alias": 1, "timestamp": 1, "int_value": 4294967289}"#);
+    for (name, datatype, line, unknown) in [("a", 3, "a=-7@1", 0), ("b", 3, "=@1", 1), ("a", 7, "a=@1", 1)] {
+        let other = format!(r#"{{"name": "{name}", "alias": 1, "datatype": {datatype}}}"#);
+        let birth = metrics(&format!(r#"{{"name": "a", "alias": 1, "datatype": 3}}, {other}, {other}"#));
+        assert_eq!(readings(Some(&birth), &data), (line.into(), unknown));
+    }
+}
+
+#[test]
+fn sparkplug_encodes_a_changed_value_and_refuses_a_field_that_does_not_fit() {
+    let table = r#"
+        "datatype": 3, "int_value": 1, "value": 2 => {"value":2,"int_value":2,"datatype":3}
+        "datatype": 1, "int_value": 249, "value": -7 => {"value":-7,"int_value":249,"datatype":1}
+        "datatype": 4, "int_value": 1, "value": 1 => {"value":1,"long_value":1,"datatype":4}
+        "datatype": 3, "is_null": true, "value": 5 => {"value":5,"int_value":5,"datatype":3}
+        "datatype": 3, "int_value": 1, "value": null => {"value":null,"is_null":true,"datatype":3}
+        "double_value": 1.5, "value": 2.5 => {"value":2.5,"double_value":2.5}
+        "int_value": 300 => {"int_value":300}
+        "int_value": 1, "value": 2 => !needs a `datatype`
+        "datatype": 1, "int_value": 1, "value": 300 => !out of its range
+        "datatype": 1, "int_value": 300 => !`int_value` has no value of the datatype 1
+        "datatype": 3, "double_value": 1.5 => !`double_value` has no value"#;
+    check(table, |fields| {
+        value_of("nth(1, spb_metrics(spb_encode(json_decode(payload))))", format!(r#"{{"metrics": [{{{fields}}}]}}"#))
     });
 }
 

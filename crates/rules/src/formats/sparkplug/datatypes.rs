@@ -19,6 +19,8 @@ const FIELDS: [&str; 9] = [
     "template_value",
 ];
 
+pub(super) const DATA_SET: i64 = 16;
+
 /// The way in which a datatype travels.
 enum Form {
     /// An unsigned integer with these bits.
@@ -42,7 +44,7 @@ fn form(datatype: i64) -> Option<Form> {
         11 => Form::Plain("boolean_value"),
         12 | 14 | 15 => Form::Plain("string_value"),
         13 => Form::Integer(Unsigned(8)),
-        16 => Form::Plain("dataset_value"),
+        DATA_SET => Form::Plain("dataset_value"),
         17 | 18 => Form::Plain("bytes_value"),
         19 => Form::Plain("template_value"),
         22..=25 => Form::Numbers(Signed(1 << (datatype - 22))),
@@ -66,19 +68,50 @@ pub(super) fn unsigned(value: &Value<'_>) -> Option<u64> {
 
 /// Gives a metric, or a part of one, its `value`. Returns false if its field has no meaning by this datatype, or without one.
 pub(super) fn add_value(metric: &mut Value<'_>, datatype: Option<i64>, budget: &mut Budget) -> Result<bool, Fault> {
-    let found = FIELDS[..7].iter().find_map(|field| Some((*field, metric.get(field)?)));
-    let value = match (found, datatype.and_then(form)) {
-        _ if metric.get("is_null") == Some(&Value::Bool(true)) => Some(Value::Null),
-        (None, _) => return Ok(true),
-        (Some(("int_value" | "long_value", raw)), Some(Form::Integer(number))) => {
-            unsigned(raw).and_then(|bits| integer(bits, number))
-        }
-        (Some(("bytes_value", raw)), Some(Form::Plain("bytes_value"))) => Some(raw.clone()),
-        (Some(("bytes_value", raw)), Some(form)) => array(&from_base64(raw)?, form, budget)?,
-        (Some(("int_value" | "long_value" | "bytes_value", _)), _) => None,
-        (Some((_, raw)), _) => Some(raw.clone()),
+    let value = match carrier(metric) {
+        _ if is_null(metric) => Some(Value::Null),
+        None => return Ok(true),
+        Some((field @ ("dataset_value" | "template_value"), _)) => return Ok(fits(field, datatype)),
+        Some((field, raw)) => meaning(field, raw, datatype, budget)?,
     };
     Ok(value.map(|value| set(metric, "value", value)).is_some())
+}
+
+/// Returns the field that carries the value, with its content.
+fn carrier<'v, 'r>(metric: &'v Value<'r>) -> Option<(&'static str, &'v Value<'r>)> {
+    FIELDS.iter().find_map(|field| Some((*field, metric.get(field)?)))
+}
+
+fn is_null(metric: &Value<'_>) -> bool {
+    metric.get("is_null") == Some(&Value::Bool(true))
+}
+
+/// True if this field carries values of the datatype. Most fields need none.
+fn fits(field: &str, datatype: Option<i64>) -> bool {
+    match datatype.map(form) {
+        None => !matches!(field, "int_value" | "long_value" | "bytes_value"),
+        Some(None) => false,
+        // Releases of Eclipse Tahu differ in this.
+        Some(Some(Form::Integer(Unsigned(4)))) => matches!(field, "int_value" | "long_value"),
+        Some(Some(Form::Integer(number))) => field == if number.width() == 8 { "long_value" } else { "int_value" },
+        Some(Some(Form::Plain(own))) => field == own,
+        Some(Some(_)) => field == "bytes_value",
+    }
+}
+
+/// Returns the value that a field stands for.
+fn meaning<'r>(
+    field: &str,
+    raw: &Value<'r>,
+    datatype: Option<i64>,
+    budget: &mut Budget,
+) -> Result<Option<Value<'r>>, Fault> {
+    Ok(match datatype.and_then(form) {
+        _ if !fits(field, datatype) => None,
+        None | Some(Form::Plain(_)) => Some(raw.clone()),
+        Some(Form::Integer(number)) => Unsigned(8).bits(raw).ok().and_then(|bits| integer(bits, number)),
+        Some(form) => array(&from_base64(raw)?, form, budget)?,
+    })
 }
 
 /// Libraries extend the sign of a short integer to 32 or 64 bits, or not at all.
@@ -111,14 +144,26 @@ fn array(bytes: &[u8], form: Form, budget: &mut Budget) -> Result<Option<Value<'
     })
 }
 
-/// Moves `value` into the field of its datatype, unless the metric has such a field.
-pub(super) fn remove_value(metric: &mut Value<'_>, datatype: Option<i64>) -> Result<(), Fault> {
+/// Moves `value` into the field of its datatype. A field that stands for the same value stays as it is.
+pub(super) fn remove_value(metric: &mut Value<'_>, datatype: Option<i64>, budget: &mut Budget) -> Result<(), Fault> {
     let Value::Object(members) = metric else { return Ok(()) };
     let value = members.remove(b"value").unwrap_or_default();
-    if value == Value::Missing || FIELDS.iter().any(|field| members.get(field.as_bytes()).is_some()) {
+    let (field, present) = match carrier(metric) {
+        Some((field, raw)) => (Some(field), meaning(field, raw, datatype, budget)?),
+        None => (None, None),
+    };
+    let is_unchanged = if is_null(metric) { value == Value::Null } else { present.as_ref() == Some(&value) };
+    if value == Value::Missing {
+        let Some((field, datatype)) = field.zip(datatype).filter(|_| present.is_none()) else { return Ok(()) };
+        return Err(Fault::new(format!("`{field}` has no value of the datatype {datatype}")));
+    } else if is_unchanged {
         return Ok(());
     }
-    let (field, raw) = match (value, datatype.and_then(form)) {
+    if let Value::Object(members) = metric {
+        FIELDS.iter().chain(&["is_null"]).for_each(|field| drop(members.remove(field.as_bytes())));
+    }
+    let form = datatype.map_or(field.filter(|it| fits(it, None)).map(Form::Plain), form);
+    let (field, raw) = match (value, form) {
         (Value::Null, _) => ("is_null", Value::Bool(true)),
         (value, Some(Form::Plain(field))) => (field, value),
         (value, Some(Form::Integer(number))) if number.width() == 8 => ("long_value", number.bits(&value)?.into()),
@@ -126,7 +171,7 @@ pub(super) fn remove_value(metric: &mut Value<'_>, datatype: Option<i64>) -> Res
         (Value::Array(items), Some(form)) => ("bytes_value", base64(&array_bytes(&items, form)?)),
         (value, Some(_)) => return Err(value.type_error("an array")),
         (_, None) => {
-            return Err(Fault::new("a metric with `value` needs a `datatype`, or a member such as `int_value`"));
+            return Err(Fault::new("a metric with `value` needs a `datatype`"));
         }
     };
     set(metric, field, raw);

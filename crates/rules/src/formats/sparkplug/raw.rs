@@ -5,7 +5,7 @@ use prost::encoding::bytes;
 
 use super::{Aliases, Declared};
 use crate::fault::{Budget, Fault};
-use crate::formats::protobuf::raw_field;
+use crate::formats::protobuf::{RawField, raw_field};
 use crate::formats::{Outcome, deeper, read_all};
 
 /// The `uuid` by which Eclipse Tahu marks a payload whose `body` is another one, compressed.
@@ -13,12 +13,15 @@ pub(super) const COMPRESSED: &str = "SPBV1.0_COMPRESSED";
 
 /// The numbers of fields in a payload. A template has its `metrics` at the same number.
 const METRICS: u32 = 2;
+const SEQ: u32 = 3;
 const UUID: u32 = 4;
 const BODY: u32 = 5;
 /// The numbers of fields in a metric.
 const NAME: u32 = 1;
 const ALIAS: u32 = 2;
 const DATATYPE: u32 = 4;
+const INT_VALUE: u32 = 10;
+const LONG_VALUE: u32 = 11;
 const STRING_VALUE: u32 = 15;
 const TEMPLATE_VALUE: u32 = 18;
 
@@ -26,6 +29,24 @@ const TEMPLATE_VALUE: u32 = 18;
 pub fn declarations(birth: &[u8]) -> Result<Vec<u8>, Fault> {
     let unpacked = unpack(birth, &mut Budget::for_birth(birth.len()))?;
     declared_in(unpacked.as_deref().unwrap_or(birth), 0).map_err(|fault| fault.into_fault())
+}
+
+/// Returns the number of a message among those of its edge node.
+pub fn seq(payload: &[u8]) -> Option<u64> {
+    fields(payload).filter(|it| it.number == SEQ).last()?.varint
+}
+
+/// Returns the number of the session that a birth or a death belongs to.
+pub fn bd_seq(payload: &[u8]) -> Option<u64> {
+    let unpacked = unpack(payload, &mut Budget::for_birth(payload.len())).ok()?;
+    let mut metrics = fields(unpacked.as_deref().unwrap_or(payload)).filter(|it| it.number == METRICS);
+    let metric = metrics.find(|it| last(it.body, NAME).is_ok_and(|name| name == b"bdSeq"))?;
+    fields(metric.body).filter(|it| matches!(it.number, INT_VALUE | LONG_VALUE)).last()?.varint
+}
+
+/// The fields of a message, up to the first damaged one.
+fn fields(mut message: &[u8]) -> impl Iterator<Item = RawField<'_>> {
+    std::iter::from_fn(move || (!message.is_empty()).then(|| raw_field(&mut message).ok())?)
 }
 
 /// `parent` is a payload or a template.
@@ -65,8 +86,16 @@ pub(super) fn add_aliases(all: &mut Aliases, mut parent: &[u8], depth: usize) ->
                 _ => {}
             }
         }
+        // A birth may repeat a metric. What it says in two ways is unknown.
+        if let Some(known) = alias.map(|alias| all.names.entry(alias).or_insert_with(|| name.into()))
+            && **known != *name
+        {
+            *known = Box::default();
+        }
+        if all.declared.get(name).is_some_and(|known| *known != declared) {
+            declared = Declared::default();
+        }
         if !name.is_empty() {
-            all.names.extend(alias.map(|alias| (alias, name.into())));
             all.declared.insert(name.into(), declared);
         }
     }
