@@ -35,8 +35,13 @@ client.once('birth', () => {
     client.publishDeviceBirth('oven', payload([...METRICS]));
   }
   client.encodePayload = encodeData;
-  setInterval(() => {
+  const timer = setInterval(() => {
     client.publishDeviceData('oven', payload(METRICS.map(({ name, ...unnamed }) => unnamed)));
     client.publishNodeData(payload([{ alias: 9, type: 'String', value: round }]));
   }, 50);
+  // Its will would end the births.
+  process.once('SIGTERM', () => {
+    clearInterval(timer);
+    client.stop();
+  });
 });

@@ -26,6 +26,7 @@ edge() {
 	local pid=$!
 	eventually has_rows "$2"
 	kill $pid
+	wait $pid
 }
 edge s1 first births
 
