@@ -86,7 +86,7 @@ pub(super) fn add_aliases(all: &mut Aliases, mut parent: &[u8], depth: usize) ->
                 _ => {}
             }
         }
-        // A birth may repeat a metric. What it says in two ways is unknown.
+        // A birth may repeat a metric. A name or a datatype that it gives in two ways is unknown.
         if let Some(known) = alias.map(|alias| all.names.entry(alias).or_insert_with(|| name.into()))
             && **known != *name
         {
