@@ -381,6 +381,11 @@ impl Shard {
         &self.stats
     }
 
+    /// The settings for new connections and messages.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
     /// The number of times that a client freed space in its inflight window, but not enough for all queued messages.
     pub fn window_stalls(&self) -> u64 {
         self.window_stalls

@@ -74,6 +74,11 @@ impl Settings {
     pub fn is_delayed(&self, topic: &str) -> bool {
         self.delayed && crate::delayed::is_delayed(topic)
     }
+
+    /// True if a message would be put into the store of delayed messages.
+    pub fn would_delay(&self, message: &mqtt::MessageRef<'_>) -> bool {
+        self.is_delayed(message.topic) && !crate::delayed::is_malformed(message.topic, message.created)
+    }
 }
 
 impl Default for Settings {

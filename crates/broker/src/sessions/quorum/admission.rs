@@ -22,19 +22,13 @@ impl Shard {
         for message in messages {
             let write = self.publish_rewritten(&message.view(), None, fx);
             // Another shard may have filled the store of delayed messages meanwhile.
-            if write.is_none() && self.would_delay(message) {
+            if write.is_none() && self.settings.would_delay(&message.view()) {
                 self.source.recording.failure = Some(DropReason::Delayed);
             }
             writes.extend(write);
             self.publish_follow_ups(None, fx);
         }
         self.sessions.outbox.position_since(staged)
-    }
-
-    /// True if a message would be put into the store of delayed messages.
-    pub fn would_delay(&self, message: &Message) -> bool {
-        let message = message.view();
-        self.settings.is_delayed(message.topic) && !model::delayed::is_malformed(message.topic, message.created)
     }
 
     /// True if a message is for replicated sessions, but a Raft log refuses it because a disk, memory or a queue is full.

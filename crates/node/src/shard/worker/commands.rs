@@ -256,7 +256,8 @@ impl Worker {
         messages: &[Message],
         admission: FullQueuePolicy,
     ) -> Option<oneshot::Receiver<()>> {
-        let delayed = messages.iter().filter(|message| self.shard.would_delay(message)).count() as u64;
+        let delayed =
+            messages.iter().filter(|message| self.shard.settings().would_delay(&message.view())).count() as u64;
         if admission == FullQueuePolicy::New
             && (delayed > self.effects.shared.delayed.remaining_capacity()
                 || messages.iter().any(|message| self.shard.is_refused_by_log(message, &self.effects))

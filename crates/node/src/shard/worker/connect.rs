@@ -112,7 +112,7 @@ impl Worker {
             };
         }
         // For the client of a gateway `is_verified` also decides about its session, so an observer must not change it.
-        let needs_is_verified = self.shard.settings.session_owner == config::SessionOwner::Username
+        let needs_is_verified = self.shard.settings().session_owner == config::SessionOwner::Username
             || (self.effects.observers.selection.wants_event_kind(EventKind::Authenticated)
                 && pending.gateway.is_none());
         match connect_packet::admit_client(
