@@ -64,6 +64,8 @@ export const reports = {
   "the filter of a reader may have {n} bytes": "读取者的过滤器最多 {n} 字节",
   "readers cannot share a position; subscribe to {filter}@START/FILTER": "读取者不能共享位置；请订阅 {filter}@START/FILTER",
   "START is latest, earliest or a time: {+why}": "START 应为 latest、earliest 或一个时间：{+why}",
+  "the stream has no such topic; subscribe to {stream}@earliest/{filter}": "流中没有此主题；请订阅 {stream}@earliest/{filter}",
+  "{text} is no time: write -{age} for an age": "{text} 不是时间：表示多久之前请写 -{age}",
   "a persistent reader needs a replicated session": "持久读取者需要复制会话",
   "workers of the queue {name} subscribe to {filter}": "队列 {name} 的工作者应订阅 {filter}",
   "readers of the stream {name} subscribe to {stream}@earliest/{filter}": "流 {name} 的读取者应订阅 {stream}@earliest/{filter}",
