@@ -159,8 +159,6 @@ fn an_answer_reaches_its_requester_behind_a_prefix_and_a_shared_one() {
         assert_eq!(next(&mut sides[asks]).line(), format!("{} !", reply[asks]));
     }
     sides[0].subscribe("orders/#", 1);
-    sides[1].publish("site/7", "all", 1);
-    assert_eq!(next(&mut sides[0]).line(), "orders all");
     sides[1].publish("site/7/valve", "open", 1);
     assert_eq!(next(&mut sides[0]).line(), "orders/valve open");
 }

@@ -77,10 +77,8 @@ impl TopicMap {
 
     /// Returns a topic that is mapped to this one.
     fn source_of(&self, mapped: &str) -> Option<String> {
-        let mut sources = self.0.iter().flat_map(|Entry { removed, added, .. }| {
-            let below = mapped.strip_prefix(added).map(|rest| [removed, rest].concat());
-            below.into_iter().chain(parent(removed).map(str::to_owned))
-        });
+        let mut sources =
+            self.0.iter().filter_map(|entry| Some([&entry.removed, mapped.strip_prefix(&entry.added)?].concat()));
         sources.find(|source| self.map(source).is_some_and(|(topic, _)| topic.as_deref() == Some(mapped)))
     }
 
@@ -113,19 +111,11 @@ impl TopicMap {
     pub fn map(&self, topic: &str) -> Option<(Option<String>, QoS)> {
         let mut matching = self.0.iter().filter(|entry| matches(&entry.filter, topic));
         let first = matching.next()?;
-        let mapped = match topic.strip_prefix(&first.removed) {
-            Some(rest) => [&first.added, rest].concat(),
-            // The filter `a/#` also matches `a`, which lacks the prefix `a/`.
-            None => parent(&first.added).map_or_else(|| [&first.added, topic].concat(), str::to_owned),
-        };
+        // The filter `a/#` also matches `a`, which lacks the prefix `a/`.
+        let mapped = [&first.added, topic.strip_prefix(&first.removed).unwrap_or(topic)].concat();
         let qos = matching.fold(first.qos, |qos, entry| qos.max(entry.qos));
         Some((Some(mapped).filter(|topic| valid_name(topic, None)), qos))
     }
-}
-
-/// Returns the topic `a` for the prefix `a/`. The prefix of a tenant has none, as that topic would be outside of the tenant.
-fn parent(prefix: &str) -> Option<&str> {
-    prefix.strip_suffix('/').filter(|topic| !topic.is_empty() && tenant::of(topic) == tenant::of(prefix))
 }
 
 fn without_group(prefix: &str) -> String {
@@ -157,29 +147,8 @@ mod tests {
             assert_eq!(mapped(&out, local), Some((remote.to_owned(), qos)));
             assert_eq!(mapped(&back, remote), Some((local.to_owned(), 2)));
         }
+        assert_eq!(mapped(&out, "l"), Some(("r-/l".to_owned(), 1)));
         assert_eq!((out.map("other"), out.map("bare/")), (None, Some((None, QoS::ExactlyOnce))));
-    }
-
-    #[test]
-    fn the_topic_of_a_prefix_itself_becomes_that_of_the_other_prefix() {
-        for (local, remote, topic, expected) in [
-            ("local/", "plant/7/", "local", "plant/7"),
-            ("plant/7/", "local/", "plant/7", "local"),
-            ("local/", "plant/7/", "local/", "plant/7/"),
-            ("local/", "plant/7/", "local/local", "plant/7/local"),
-            ("$share/g/a/", "$share/g/b/", "a", "b"),
-            ("a/", "$tenants/acme/b/", "a", "$tenants/acme/b"),
-            // These prefixes have no topic of their own.
-            ("a/", "$tenants/acme/", "a", "$tenants/acme/a"),
-            ("a/", "", "a", "a"),
-            ("a/", "/", "a", "/a"),
-        ] {
-            let [out, _] = maps(&[("#", 1, local, remote)]).unwrap();
-            assert_eq!(out.map(topic).unwrap().0.unwrap(), expected, "{topic} to {remote}");
-            assert_eq!(out.map(&out.source_of(expected).unwrap()).unwrap().0.unwrap(), expected);
-        }
-        let [out, _] = maps(&[("#", 1, "local/", "plant/7/")]).unwrap();
-        assert_eq!(["plant/7", "plant"].map(|it| out.source_of(it)), [Some("local".into()), None]);
     }
 
     #[test]
