@@ -20,6 +20,7 @@ fn closed_node() -> Node {
     let rules = node.conf().with_file_name("own.acl");
     std::fs::write(&rules, "{allow, all, pubsub, [\"users/${username}/#\"]}.\n{deny, all}.\n").unwrap();
     node.set("acl_file", &rules.display().to_string());
+    node.set("allow_anonymous", "false");
     node.start();
     ctl(&node, "tenants add acme --max-connections 1");
     for user in ["oven secret --tenant acme", "pump secret", "root secret"] {

@@ -46,7 +46,7 @@ await step("the page of a client leads to the causes of its lost messages", asyn
   for (const topic of ["valves/1", "valves/2"]) await sender.publishAsync(topic, "x", { qos: 1 });
   await openWay("valves/1", "dropped");
   await shows("valve does not get it: its queue was full");
-  await send("DELETE", "clients/valve");
+  await send("DELETE", "clients/valve?yes=true");
   await openWay("valves/2", "dropped");
   await shows("valve does not get it: its session has ended");
   await inChinese(() => showsChinese(here(), "其会话已结束"));
