@@ -34,7 +34,7 @@ pub enum StandardType {
 
 #[derive(Debug)]
 pub struct Field {
-    /// That of an extension is its full name in square brackets, as in the JSON of Protobuf.
+    /// An extension has its full name in square brackets, as in the JSON of Protobuf.
     pub name: String,
     pub number: u32,
     pub kind: FieldType,
