@@ -1,25 +1,23 @@
-//! The plugin `emqx_bridge_mqtt` (ADR 0041).
+//! The plugin `emqx_bridge_mqtt` (ADR 0041). A bridge is a source and a sink on one link (ADR 0192).
 //!
 //! ```text
-//! out: any node → Forwarder on one shard → Queue → MqttSink → Client → other broker
-//! in:  other broker → Client → BridgeReceiver: drops echoes, marks → Publisher → acknowledgement
+//! out: any node → Forwarder on one shard → Queue → ConnectionOwner → MqttSink → Client → other broker
+//! in:  other broker → Client → Receiver → SourceChannel → acknowledgement
 //! ```
 //!
 //! With `at_least_once` or one connection, a Forwarder on each shard hears only its own node, if all nodes have the bridge.
-//! With one connection, a SharedConnection stands between the Queue and the MqttSink of the elected node.
 
-mod election;
+mod connection;
 mod forwarder;
 mod greeting;
 mod import;
 mod instance;
-mod link;
-pub(crate) mod receiver;
+mod owner;
 mod retained;
+mod services;
 mod setup;
-mod shared;
+mod start_marker;
 mod status;
-mod topics;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,12 +29,12 @@ use node::{LifecyclePhase, Node, NodeEvent};
 use tokio::sync::{Mutex, Notify};
 
 use crate::delivery::{Delivery, Queue, RelayAnswer, RelayPart};
-pub use election::{BridgeRole, START_MARKER};
 pub use import::import_queue;
 use instance::{Bridge, SharedConnections};
-use link::BridgeServices;
+use services::BridgeServices;
 pub use setup::BridgeSetup;
-pub use status::{BridgeChange, BridgeState, BridgeStatus, BridgeSubscription, ChangeError};
+pub use start_marker::START_MARKER;
+pub use status::{BridgeChange, BridgeRole, BridgeState, BridgeStatus, BridgeSubscription, ChangeError};
 
 const PLUGIN: &str = "emqx_bridge_mqtt";
 /// The shortest and the longest time between two polls for peers that lack a bridge.
@@ -45,7 +43,7 @@ const COVER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The bridges of this node. A bridge that was never started has no subscription, no queue and no task.
 pub struct Bridges {
-    services: BridgeServices,
+    services: Arc<BridgeServices>,
     /// The bridges by name. They are kept while the plugin is unloaded, so that their queues survive.
     all: Mutex<BTreeMap<String, Bridge>>,
     shared: SharedConnections,
@@ -57,8 +55,9 @@ pub struct Bridges {
 
 impl Bridges {
     pub(crate) fn new(node: &Arc<Node>, delivery: &Delivery) -> Bridges {
-        let (counters, forwarding, all, shared, invalid) = Default::default();
-        let services = BridgeServices { node: node.clone(), delivery: delivery.clone(), counters, forwarding };
+        let (counters, forwarding, channels, all, shared, invalid) = Default::default();
+        let services =
+            Arc::new(BridgeServices { node: node.clone(), delivery: delivery.clone(), counters, forwarding, channels });
         let has_changed = node.notify_on_events(|event| matches!(event, NodeEvent::MembersChanged));
         Bridges { services, all, shared, invalid, has_changed }
     }
@@ -113,7 +112,7 @@ impl Bridges {
         let covering = |(name, bridge): (&String, &Bridge)| bridge.covers_peers().then(|| name.clone());
         let (names, node) = (Vec::from_iter(self.all.lock().await.iter().filter_map(covering)), &self.services.node);
         for name in if node.phase() == LifecyclePhase::Running { &names[..] } else { &[] } {
-            let poll = election::poll_peers(node, name).await;
+            let poll = status::poll_roles(node, name).await;
             if let Some(bridge) = self.all.lock().await.get_mut(name) {
                 bridge.cover_peers(&poll).await;
             }
@@ -171,7 +170,7 @@ impl Bridges {
             return Ok(false);
         }
         bridge.apply_change(&change).await.map_err(ChangeError::Failed)?;
-        let confirmation = bridge.confirm(change);
+        let confirmation = bridge.owner.clone().map(|owner| self.services.delivery.spawn(owner.confirm(change)));
         // Releases the lock, so that other commands do not have to wait for the remote broker.
         drop(all);
         self.cover_peers().await;
@@ -199,7 +198,7 @@ impl Bridges {
     }
 
     pub(crate) fn counters(&self) -> Vec<(String, u64)> {
-        if self.is_loaded() { self.services.counters.named_values() } else { Vec::new() }
+        if self.is_loaded() { self.services.named_counts() } else { Vec::new() }
     }
 
     /// Queues the last messages of clients and their wills, and ends the subscriptions.

@@ -1,10 +1,10 @@
 //! The sources that are clients of another MQTT broker (ADR 0044).
 
+mod cluster_link;
 mod fixed_id;
-mod link;
 mod remote;
 mod subscriber;
 
-pub use link::CLUSTER_LINK;
+pub use cluster_link::CLUSTER_LINK;
 pub use subscriber::MQTT_SUBSCRIBER;
 pub(crate) use subscriber::declare_fixed_sessions;

@@ -2,7 +2,7 @@
 //! for as long as the resource exists. Validating or testing the resource opens it, but does not run it.
 
 mod channel;
-pub(crate) mod election;
+mod election;
 mod publishing;
 mod running;
 
@@ -13,8 +13,9 @@ use serde_json::Value;
 
 use crate::delivery::{BoxFuture, KeyOrdering, Outcome, Record, Sink, SinkLimits};
 pub(crate) use channel::{RemoteMessages, SourceRules};
-pub use channel::{SourceChannel, SourceMetrics, SourceReport};
-pub(crate) use publishing::{filter_publishable, publish_from_source, publish_until_confirmed};
+pub use channel::{SourceChannel, SourceMetrics};
+pub use election::SourceReport;
+pub(crate) use publishing::publish_until_confirmed;
 pub(crate) use running::{RunningSource, Sources};
 
 /// A resource that brings in messages. Its futures run on the thread `sinks`, and may be dropped at any time.

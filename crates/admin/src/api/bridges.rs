@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use integration::bridge::{BridgeChange, BridgeRole, BridgeStatus, BridgeSubscription, ChangeError};
 use integration::delivery::{RelayAnswer, RelayPart};
-use integration::sinks::mqtt::echoes::EchoQuery;
+use integration::link::echoes::EchoQuery;
 use management::Admin;
 use schemars::JsonSchema;
 use serde::Deserialize;

@@ -9,12 +9,12 @@ use mqtt::topic::ParsedFilter;
 use mqtt::{Epoch, Message, MessageRef, QoS};
 use node::{AckHold, Node, Observer, ObserverHandle, Subscriber};
 
+use super::services::Counters;
 use super::setup::{BridgeSetup, Connections};
-use super::status::Counters;
-use super::topics::TopicMap;
 use crate::delivery::{Queue, Record, order_key};
-use crate::sinks::mqtt::mark;
-use crate::sinks::mqtt::target::Mountpoint;
+use crate::link::mark;
+use crate::link::target::Mountpoint;
+use crate::link::topics::TopicMap;
 
 /// The way in which the forwarder of a bridge receives messages: as a subscriber or as an observer.
 pub(super) enum ForwarderRegistration {

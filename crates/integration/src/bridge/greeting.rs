@@ -13,7 +13,8 @@ use platform::Clock;
 use super::forwarder::{RecordBuilder, to_record};
 use super::setup::{BridgeSetup, DOWN, UP};
 use crate::delivery::{Outcome, Record, Sink};
-use crate::sinks::mqtt::{MqttSink, mark};
+use crate::link::mark;
+use crate::sinks::mqtt::MqttSink;
 
 /// Maximum number of retained messages in one batch, and of topics that are examined under one lock.
 const RETAINED_BATCH: usize = 64;

@@ -6,33 +6,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use tokio::task::JoinHandle;
 
-use super::election::Poll;
 use super::forwarder::{Forwarder, ForwarderRegistration};
-use super::link::{BridgeConnection, BridgeServices};
+use super::owner::{ConnectionOwner, Holder};
+use super::services::BridgeServices;
 use super::setup::{BridgeSetup, Connections};
-use super::shared::SharedConnection;
-use super::status::{BridgeChange, BridgeState, BridgeStatus, BridgeSubscription};
-use crate::delivery::{Queue, Sink};
+use super::status::{BridgeChange, BridgeRole, BridgeState, BridgeStatus, BridgeSubscription};
+use crate::delivery::Queue;
+use crate::link::election::Poll;
 
 /// The shared connections by the names of their bridges. Peers reach them without the lock that commands hold.
-pub(super) type SharedConnections = Arc<Mutex<BTreeMap<String, Arc<SharedConnection>>>>;
-
-enum Link {
-    Own(BridgeConnection),
-    Shared(Arc<SharedConnection>),
-}
+pub(super) type SharedConnections = Arc<Mutex<BTreeMap<String, Arc<ConnectionOwner>>>>;
 
 pub(super) struct Bridge {
     setup: BridgeSetup,
-    services: BridgeServices,
+    services: Arc<BridgeServices>,
     /// The queue of outgoing messages. It exists from the first start of the bridge on.
     pub queue: Option<Queue>,
     /// The forwarder exists from a start of the bridge until the plugin is unloaded.
     pub forwarder: Option<ForwarderRegistration>,
-    /// The connection to the remote broker. It exists from a start of the bridge until its stop.
-    link: Option<Link>,
+    /// It exists from a start of the bridge until its stop.
+    pub owner: Option<Arc<ConnectionOwner>>,
     shared: SharedConnections,
     is_down: Arc<AtomicBool>,
     /// False until `setup` has taken effect, and after an unload.
@@ -40,14 +34,14 @@ pub(super) struct Bridge {
 }
 
 impl Bridge {
-    pub fn new(setup: BridgeSetup, services: BridgeServices, shared: SharedConnections) -> Bridge {
+    pub fn new(setup: BridgeSetup, services: Arc<BridgeServices>, shared: SharedConnections) -> Bridge {
         setup.warn_of_old_queue();
         Bridge {
             setup,
             services,
             queue: None,
             forwarder: None,
-            link: None,
+            owner: None,
             shared,
             is_down: Arc::default(),
             is_configured: false,
@@ -61,7 +55,7 @@ impl Bridge {
         {
             return;
         }
-        let starts = setup.starts_itself || self.link.is_some();
+        let starts = setup.starts_itself || self.owner.is_some();
         self.stop().await;
         let hears_peers = self.setup.hears_peers && setup.covers_peers;
         (self.setup, self.is_configured) = (setup, true);
@@ -81,23 +75,14 @@ impl Bridge {
     }
 
     async fn start(&mut self) -> Result<(), String> {
-        let cluster = self.services.node.cluster_id().await;
-        let open = || match self.setup.connections {
-            Connections::EachNode => {
-                Link::Own(BridgeConnection::open(&self.setup, cluster, &self.services, &self.is_down))
-            }
-            Connections::One { .. } => {
-                let shared = SharedConnection::open(&self.setup, &self.services, &self.is_down);
-                self.shared.lock().insert(self.setup.name.clone(), shared.clone());
-                Link::Shared(shared)
-            }
+        let owner = match self.owner.clone() {
+            Some(owner) => owner,
+            None => ConnectionOwner::open(&self.setup, &self.services, &self.is_down).await,
         };
-        let sink: Arc<dyn Sink> = match self.link.get_or_insert_with(open) {
-            Link::Own(own) => own.sink.clone(),
-            Link::Shared(shared) => shared.clone(),
-        };
+        self.shared.lock().extend(owner.is_shared().then(|| (self.setup.name.clone(), owner.clone())));
+        self.owner = Some(owner.clone());
         let queue =
-            self.services.delivery.open(&format!("bridge:{}", self.setup.name), self.setup.queue.clone(), sink)?;
+            self.services.delivery.open(&format!("bridge:{}", self.setup.name), self.setup.queue.clone(), owner)?;
         queue.set_sink_stopped(false);
         self.queue = Some(queue);
         self.replace_forwarder().await;
@@ -105,10 +90,7 @@ impl Bridge {
     }
 
     async fn replace_forwarder(&mut self) {
-        if let Some(Link::Own(own)) = &self.link {
-            own.update_forwards(&self.setup);
-        }
-        if let Some(queue) = self.queue.clone().filter(|_| self.forwarder.is_some() || self.link.is_some()) {
+        if let Some(queue) = self.queue.clone().filter(|_| self.forwarder.is_some() || self.owner.is_some()) {
             let forwarder = Forwarder::new(&self.setup, queue, self.services.counters.clone(), self.is_down.clone());
             ForwarderRegistration::replace_forwarder(&mut self.forwarder, &self.services.node, forwarder).await;
             let state = (self.setup.forwards.clone(), self.setup.hears_peers);
@@ -121,7 +103,7 @@ impl Bridge {
     }
 
     /// Makes the forwarder hear the whole cluster while a peer does not forward the messages of its own clients.
-    pub async fn cover_peers(&mut self, poll: &Poll) {
+    pub async fn cover_peers(&mut self, poll: &Poll<BridgeRole>) {
         let hears_peers = poll.iter().any(|(_, role)| match role.as_ref().filter(|role| !role.is_changing) {
             Some(role) => self.setup.forwards.iter().any(|filter| !role.forwards.contains(filter)),
             None => self.setup.hears_peers,
@@ -132,14 +114,9 @@ impl Bridge {
     }
 
     async fn stop(&mut self) {
-        match self.link.take() {
-            Some(Link::Own(own)) => own.close().await,
-            Some(Link::Shared(shared)) => {
-                shared.close().await;
-                self.shared.lock().remove(&self.setup.name);
-            }
-            None => return,
-        }
+        let Some(owner) = self.owner.take() else { return };
+        owner.close().await;
+        self.shared.lock().remove(&self.setup.name);
         self.is_down.store(false, Ordering::Relaxed);
         self.services.set_alarm(&self.setup.name, None);
     }
@@ -161,14 +138,12 @@ impl Bridge {
 
     pub async fn apply_change(&mut self, change: &BridgeChange) -> Result<(), String> {
         match change {
-            BridgeChange::Start => self.start().await?,
-            BridgeChange::Stop => self.stop_and_hand_over().await,
-            BridgeChange::AddForward(_)
-            | BridgeChange::DeleteForward(_)
-            | BridgeChange::AddSubscription(_)
-            | BridgeChange::DeleteSubscription(_)
-                if self.setup.connections != Connections::EachNode && self.services.node.has_peers() =>
-            {
+            BridgeChange::Start => return self.start().await,
+            BridgeChange::Stop => {
+                self.stop_and_hand_over().await;
+                return Ok(());
+            }
+            _ if self.setup.connections != Connections::EachNode && self.services.node.has_peers() => {
                 return Err("with connections = one all nodes need the same topics: change the settings".into());
             }
             BridgeChange::AddForward(filter) => self.setup.add_forward(filter)?,
@@ -176,45 +151,22 @@ impl Bridge {
             BridgeChange::AddSubscription(added) => self.setup.add_subscription(&added.topic, added.qos)?,
             BridgeChange::DeleteSubscription(filter) => _ = self.setup.subscriptions.remove(filter),
         }
-        match (change, &self.link) {
-            (BridgeChange::Start | BridgeChange::Stop, _) => {}
-            // The shared connection has a copy of the settings.
-            (_, Some(Link::Shared(_))) => {
-                self.stop().await;
-                self.start().await?;
-            }
-            (BridgeChange::AddForward(_) | BridgeChange::DeleteForward(_), _) => self.replace_forwarder().await,
-            (BridgeChange::AddSubscription(_) | BridgeChange::DeleteSubscription(_), Some(Link::Own(link))) => {
-                link.subscribe(&self.setup.subscriptions);
-                // The subscriptions decide which Response Topics it maps.
-                self.replace_forwarder().await;
-            }
-            _ => {}
+        // A shared connection has a copy of the settings.
+        if self.owner.as_ref().is_some_and(|owner| owner.is_shared()) {
+            self.stop().await;
+            return self.start().await;
         }
+        self.owner.iter().filter_map(|owner| owner.connection()).for_each(|it| it.set_topics(&self.setup));
+        // Also the subscriptions concern it, as they decide which Response Topics it maps.
+        self.replace_forwarder().await;
         Ok(())
     }
 
-    /// Starts a task that waits until a change has taken effect at the remote broker.
-    pub fn confirm(&self, change: BridgeChange) -> Option<JoinHandle<Result<(), String>>> {
-        match self.link.as_ref()? {
-            Link::Own(own) => Some(own.wait_until_applied(change)),
-            Link::Shared(shared) => {
-                (change == BridgeChange::Start).then(|| self.services.delivery.spawn(shared.clone().start_by_command()))
-            }
-        }
-    }
-
     pub fn status(&self) -> BridgeStatus {
-        let ((status, error), active_node, echoes) = match &self.link {
-            Some(Link::Own(own)) => {
-                (own.state(), None, own.sink.inner.own_echoes.as_ref().and_then(|echoes| echoes.returns_own_messages()))
-            }
-            Some(Link::Shared(shared)) => {
-                let holder = shared.holder();
-                ((holder.state, holder.error), holder.node, None)
-            }
-            None => Default::default(),
-        };
+        let Holder { node: active_node, state: status, error } =
+            self.owner.as_ref().map(|it| it.holder()).unwrap_or_default();
+        let own = self.owner.as_ref().filter(|owner| !owner.is_shared()).and_then(|owner| owner.connection());
+        let echoes = own.and_then(|it| it.sink.own_echoes.as_ref()?.returns_own_messages());
         let subscriptions = self.setup.subscriptions.iter();
         BridgeStatus {
             node: self.services.node.name().to_owned(),

@@ -4,20 +4,18 @@
 //! cluster that still waits in the queue. That message will win at the remote broker, so it is published here again.
 
 use std::collections::{BTreeMap, HashSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use connectors::mqtt::Client;
 use mqtt::{Epoch, Message, MessageRef};
 use node::Node;
 use parking_lot::Mutex;
 use platform::Clock;
-use serde_json::Value;
 use tokio::time::timeout;
 
-use super::receiver::BridgeReceiver;
-use crate::delivery::{BoxFuture, Outcome, ProbeResult, Record, Sink, SinkLimits};
-use crate::sinks::mqtt::MqttSink;
+use crate::delivery::Record;
+use crate::link::receiver::Receiver;
 use crate::source::publish_until_confirmed;
 
 /// Maximum wait for the retained messages of the remote broker. A busy connection has no pause that shows their end.
@@ -26,37 +24,24 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(3);
 const PUBLISH_LIMIT: Duration = Duration::from_secs(3);
 const DELETED_MAX: usize = 10_000;
 
-/// The sink of the queue of a bridge.
-pub(super) struct RestoringSink {
-    pub inner: Arc<MqttSink>,
-    /// `None` if the bridge clears the retain flag of outgoing messages.
-    receiver: Option<Arc<BridgeReceiver>>,
-    node: Arc<Node>,
+#[derive(Default)]
+pub(super) struct Restorer {
     /// The number of the last connection whose retained messages have arrived.
     drained: AtomicU64,
     /// The topics that a restored deletion has emptied, and the time of the last one. The queue may hold later values.
     deleted: Mutex<(HashSet<String>, Epoch)>,
 }
 
-impl RestoringSink {
-    pub fn new(inner: Arc<MqttSink>, receiver: Option<Arc<BridgeReceiver>>, node: Arc<Node>) -> RestoringSink {
-        RestoringSink {
-            inner,
-            receiver,
-            node,
-            drained: AtomicU64::new(0),
-            deleted: Mutex::new((HashSet::new(), Epoch(0))),
-        }
-    }
-
-    async fn restore(&self, receiver: &BridgeReceiver, batch: &[Record]) -> Result<(), String> {
+impl Restorer {
+    /// Call it before a batch is sent.
+    pub async fn restore(&self, client: &Client, receiver: &Receiver, batch: &[Record]) -> Result<(), String> {
         let messages = batch.iter().filter_map(|record| mqtt::message::decode(&record.data).ok());
         let last: BTreeMap<_, _> =
             messages.filter(|it| it.retain && receiver.hears(it.topic)).map(|it| (it.topic, it)).collect();
         if last.is_empty() {
             return Ok(());
         }
-        let client = &self.inner.clients[0];
+        let node = &receiver.channel.node;
         client.wait_connected().await?;
         let connection = client.connection_count();
         if self.drained.load(Ordering::Relaxed) != connection {
@@ -64,19 +49,18 @@ impl RestoringSink {
             self.drained.store(connection, Ordering::Relaxed);
         }
         let local = last.values().filter_map(|message| receiver.add_mountpoint_and_origin(message).ok());
-        let replaced: Vec<_> = local.filter_map(|message| self.copy_if_replaced(&message.view())).collect();
+        let replaced: Vec<_> = local.filter_map(|message| self.copy_if_replaced(node, &message.view())).collect();
         if !replaced.is_empty() {
-            let _ =
-                timeout(PUBLISH_LIMIT, publish_until_confirmed(&self.node, &self.node.publisher(), &replaced)).await;
+            let _ = timeout(PUBLISH_LIMIT, publish_until_confirmed(node, &node.publisher(), &replaced)).await;
         }
         Ok(())
     }
 
     /// Returns a new copy of a queued message, if this bridge has since written another value to its topic.
-    fn copy_if_replaced(&self, queued: &MessageRef<'_>) -> Option<Message> {
+    fn copy_if_replaced(&self, node: &Node, queued: &MessageRef<'_>) -> Option<Message> {
         let ((deleted, deleted_at), now) = (&mut *self.deleted.lock(), Clock::epoch());
         let was_deleted = deleted.remove(queued.topic) && *deleted_at > queued.created;
-        let is_replaced = self.node.retained().find(queued.topic).map_or(was_deleted, |(stored, _)| {
+        let is_replaced = node.retained().find(queued.topic).map_or(was_deleted, |(stored, _)| {
             let stored = stored.view();
             stored.publisher == queued.publisher && stored.created > queued.created && stored.payload != queued.payload
         });
@@ -87,34 +71,5 @@ impl RestoringSink {
         let waited = u32::try_from(now.0.saturating_sub(queued.created.0) / 1_000).unwrap_or(u32::MAX);
         let expiry = queued.expiry.map(|seconds| seconds.saturating_sub(waited));
         (is_replaced && expiry != Some(0)).then(|| MessageRef { created: now, expiry, ..*queued }.to_message())
-    }
-}
-
-impl Sink for RestoringSink {
-    fn send<'a>(&'a self, lane: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
-        Box::pin(async move {
-            if let Some(receiver) = &self.receiver
-                && let Err(why) = self.restore(receiver, batch).await
-            {
-                return vec![Outcome::Retry(why); batch.len()];
-            }
-            self.inner.send(lane, batch).await
-        })
-    }
-
-    fn check(&self) -> BoxFuture<'_, Result<(), String>> {
-        self.inner.check()
-    }
-
-    fn probe(&self) -> BoxFuture<'_, Result<ProbeResult, String>> {
-        self.inner.probe()
-    }
-
-    fn limits(&self) -> SinkLimits {
-        self.inner.limits()
-    }
-
-    fn describe(&self, data: &[u8]) -> Value {
-        self.inner.describe(data)
     }
 }

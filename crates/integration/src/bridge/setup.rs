@@ -12,10 +12,10 @@ use mqtt::{QoS, Version};
 use platform::file_versions::FileVersions;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::topics::TopicMap;
 use crate::delivery::{MEMORY_BYTES_DEFAULT, QueueOptions, Storage};
+use crate::link::target::{Address, INFLIGHT_DEFAULT, Mountpoint, parse_filter, without_missing_examples};
+use crate::link::topics::TopicMap;
 use crate::sinks::mqtt::BATCH_MAX;
-use crate::sinks::mqtt::target::{Address, INFLIGHT_DEFAULT, Mountpoint, parse_filter, without_missing_examples};
 
 /// The payloads of the state topic.
 pub(super) const UP: &[u8] = b"1";

@@ -1,12 +1,11 @@
 //! The state and the changes of a bridge, as the REST API and other nodes see them.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-
+use node::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::delivery::QueueMetrics;
+use crate::link::election::{Poll, Report, poll_peers};
 
 /// A bridge on one node.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -63,26 +62,34 @@ pub enum ChangeError {
     Failed(String),
 }
 
-/// The message counters of all bridges of a node.
-#[derive(Default)]
-pub(crate) struct Counters {
-    pub queued: AtomicU64,
-    pub sent: Arc<AtomicU64>,
-    pub published: AtomicU64,
-    pub looped: AtomicU64,
-    pub failed: AtomicU64,
+/// The part of a node in the connection of a bridge, as its peers poll it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BridgeRole {
+    pub(super) is_candidate: bool,
+    pub(super) is_active: bool,
+    pub(super) state: BridgeState,
+    pub(super) error: Option<String>,
+    /// The filters of the messages that the node forwards for its own clients.
+    #[serde(default)]
+    pub(super) forwards: Vec<String>,
+    /// True while the node starts, joins or stops. Its bridges then say nothing about its settings.
+    #[serde(default)]
+    pub(super) is_changing: bool,
 }
 
-impl Counters {
-    pub fn named_values(&self) -> Vec<(String, u64)> {
-        // In EMQ X 4.4, `received` counts the messages that a bridge gets from the local broker.
-        let all = [
-            ("received", &self.queued),
-            ("sent", &*self.sent),
-            ("published", &self.published),
-            ("looped", &self.looped),
-            ("failed", &self.failed),
-        ];
-        all.map(|(name, count)| (format!("bridge.mqtt.message_{name}"), count.load(Ordering::Relaxed))).into()
+impl Report for BridgeRole {
+    /// Two wins keep nodes that start together from both connecting. A silent peer may still have the connection.
+    const WINS: [u32; 2] = [2, 4];
+
+    fn is_candidate(&self) -> bool {
+        self.is_candidate
     }
+
+    fn is_active(&self) -> bool {
+        self.is_active
+    }
+}
+
+pub(super) async fn poll_roles(node: &Node, bridge: &str) -> Poll<BridgeRole> {
+    poll_peers(node, |_| serde_json::json!({"BridgeRole": bridge})).await
 }

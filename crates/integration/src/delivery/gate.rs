@@ -128,7 +128,7 @@ impl OrderingGate {
         }
         let keys = held.iter().flat_map(|(.., keys)| keys).map(|(key, _)| *key).collect();
         let (mut others, mut firsts) = (OldestStamps::default(), Vec::new());
-        let peers = self.peers.as_ref().filter(|peers| peers.has_peers());
+        let peers = self.peers.as_ref().filter(|peers| peers.node.has_peers());
         // The Raft log keeps one node's records in order, so these need not wait for records that are still in transit.
         let has_local = held.iter().any(|(_, side, _)| *side == PipelineKind::Local);
         if members.iter().any(|queue| uses_raft_log(queue)) && (peers.is_some() || has_local) {

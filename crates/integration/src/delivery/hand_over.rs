@@ -40,9 +40,7 @@ impl Sink for PeerSink {
     fn send<'a>(&'a self, _: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
         Box::pin(async move {
             let (wrapped, mut error) = (Vec::from_iter(batch.iter().map(wrap)), "none runs".to_owned());
-            let mut peers = self.node.cluster_status().await.running_nodes;
-            peers.retain(|peer| peer != self.node.name());
-            for peer in &peers {
+            for peer in &crate::peers::running(&self.node).await {
                 match relay::send(&self.node, peer, ("TakeRecords1", &self.queue), &wrapped).await {
                     Ok(outcomes) => return outcomes,
                     Err(why) => error = why,

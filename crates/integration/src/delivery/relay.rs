@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use cluster::NodeName;
 use node::Node;
 use pipeline::{Outcome, Record};
 use serde::{Deserialize, Serialize};
@@ -67,7 +66,6 @@ pub(crate) async fn send(
     (query, target): (&str, &str),
     batch: &[Record],
 ) -> Result<Vec<Outcome>, String> {
-    let name = NodeName::parse(peer).map_err(|why| why.to_string())?;
     let (bytes, mut answer) = (encode(batch), Vec::new());
     for (offset, part) in (0..).step_by(PART_BYTES).zip(bytes.chunks(PART_BYTES)) {
         let part = RelayPart {
@@ -77,9 +75,7 @@ pub(crate) async fn send(
             is_last: offset + part.len() == bytes.len(),
             bytes: STANDARD.encode(part),
         };
-        let asked = node.ask_member(name.clone(), json!({query: part}).to_string().into_bytes(), PART_LIMIT);
-        let body = asked.await.map_err(|_| "the node stops")?.map_err(|why| format!("{peer}: {why}"))?;
-        answer = serde_json::from_slice::<RelayAnswer>(&body).map_err(|why| format!("{peer}: {why}"))??;
+        answer = crate::peers::ask::<RelayAnswer>(node, peer, json!({query: part}), PART_LIMIT).await??;
     }
     let outcome = |outcome| match outcome {
         RelayedOutcome::Delivered => Outcome::Delivered,

@@ -6,10 +6,10 @@ use connectors::mqtt::{Consumer, Subscriptions};
 use mqtt::topic::ParsedFilter;
 
 use crate::form::Params;
-use crate::sinks::mqtt::fixed_session::{FixedSession, SessionKey};
-use crate::sinks::mqtt::target::Address;
+use crate::link::election::POLL_INTERVAL;
+use crate::link::fixed_session::{AttachedSource, FixedSession, SessionKey};
+use crate::link::target::Address;
 use crate::source::SourceChannel;
-use crate::source::election::{Election, POLL_INTERVAL, Role};
 
 pub(super) struct FixedIdSource {
     session: Arc<FixedSession>,
@@ -41,21 +41,14 @@ impl FixedIdSource {
     }
 
     /// Feeds the consumer whenever this node is active, until the source stops.
-    pub async fn run(&self, channel: &Arc<SourceChannel>, consumer: Arc<dyn Consumer>) {
-        let election = Election::new(channel);
-        let mut roles = election.role.subscribe();
+    pub async fn run(&self, channel: &SourceChannel, consumer: Arc<dyn Consumer>) {
+        let attached = AttachedSource(&self.session, &channel.id);
+        let follow = |is_active: bool| attached.set_consumer(is_active.then(|| consumer.clone()));
         channel.set_active(!self.is_elected);
-        let follow_role = async {
-            loop {
-                let is_active = *roles.borrow_and_update() == Role::Active || !self.is_elected;
-                let _attached = self.session.attach(&channel.id, is_active.then(|| consumer.clone()));
-                let _ = roles.changed().await;
-            }
-        };
+        follow(!self.is_elected);
         tokio::select! {
             () = channel.wait_for_stop() => {}
-            () = election.run(), if self.is_elected => {}
-            () = follow_role => {}
+            () = channel.stand_for_election(|is_active| async move { follow(is_active) }), if self.is_elected => {}
             () = self.watch_health(channel) => {}
         }
     }

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use config::value::Secret;
 use connectors::Server;
-use connectors::mqtt::{BridgeOptions, Client, Consumer, Options};
+use connectors::mqtt::{BridgeOptions, Client, Options};
 use mqtt::Version;
 use parking_lot::Mutex;
 
 use crate::environment::Environment;
 use crate::form::{Field, FieldKind, Params};
-use crate::sinks::mqtt::target::{Address, INFLIGHT_DEFAULT, with_random_suffix};
+use crate::link::Link;
+use crate::link::target::{Address, INFLIGHT_DEFAULT, with_random_suffix};
 use crate::source::SourceChannel;
-use crate::source::election::{Election, Role};
 
 #[rustfmt::skip]
 pub(super) mod fields {
@@ -39,7 +39,7 @@ pub(super) mod fields {
 pub(super) struct RemoteSession {
     /// The key that identifies the remote broker. See [`Address::key`].
     pub broker: u64,
-    server: Server,
+    pub server: Server,
     pub options: Options,
     state: Mutex<State>,
 }
@@ -48,7 +48,7 @@ pub(super) struct RemoteSession {
 enum State {
     NotRunning,
     Inactive,
-    Active(Arc<Client>),
+    Active(Arc<Link>),
 }
 
 impl RemoteSession {
@@ -82,56 +82,34 @@ impl RemoteSession {
         Ok(RemoteSession { broker: address.key(), server, options, state: Mutex::new(State::NotRunning) })
     }
 
-    /// Runs `serve` whenever this node is the active node of the source, until the source stops.
-    pub async fn run<F: Future<Output = ()>>(&self, election: &Election<'_>, serve: impl Fn() -> F) {
-        let (channel, mut roles) = (election.channel, election.role.subscribe());
-        let follow_role = async {
-            loop {
-                let role = roles.borrow_and_update().clone();
-                self.disconnect(State::Inactive).await;
-                if role != Role::Active {
-                    channel.request_health_check();
-                }
-                tokio::select! {
-                    () = serve(), if role == Role::Active => {}
-                    _ = roles.changed() => {}
-                }
+    /// Has the link that `open` returns whenever this node is the active node of the source, until the source stops.
+    pub async fn run<F: Future<Output = Link>>(&self, channel: &SourceChannel, open: impl Fn() -> F) {
+        let open = &open;
+        let follow = |is_active| async move {
+            if is_active {
+                return self.enter(State::Active(Arc::new(open().await))).await;
             }
+            self.enter(State::Inactive).await;
+            channel.request_health_check();
         };
-        tokio::select! {
-            () = channel.wait_for_stop() => {}
-            () = election.run() => {}
-            () = follow_role => {}
-        }
-        if let State::Active(client) = &*self.state.lock()
-            && channel.is_deleted()
-        {
-            client.abandon_session();
-        }
-        self.disconnect(State::NotRunning).await;
+        follow(false).await;
+        channel.stand_for_election(follow).await;
+        self.enter(State::NotRunning).await;
     }
 
-    /// Creates the MQTT client of the active node. [`watch_connection`] connects it.
-    pub fn create_client(&self, id_suffix: &str, consumer: Arc<dyn Consumer>) -> Arc<Client> {
-        let options = Options { client_id: self.options.client_id.clone() + id_suffix, ..self.options.clone() };
-        let client = Arc::new(Client::new(self.server.clone(), options, Some(consumer)));
-        *self.state.lock() = State::Active(client.clone());
-        client
-    }
-
-    async fn disconnect(&self, next: State) {
+    async fn enter(&self, next: State) {
         let before = std::mem::replace(&mut *self.state.lock(), next);
-        if let State::Active(client) = before {
-            client.close().await;
+        if let State::Active(link) = before {
+            link.close().await;
         }
     }
 
     pub async fn check(&self) -> Result<(), String> {
         let state = self.state.lock().clone();
         match state {
-            State::Active(client) => {
-                client.wait_connected().await?;
-                client.status().borrow().error().map_or(Ok(()), Err)
+            State::Active(link) => {
+                link.client.wait_connected().await?;
+                link.client.status().borrow().error().map_or(Ok(()), Err)
             }
             State::Inactive => Ok(()),
             // Tests with a random client id, because the real id would take over the session from the active node.
@@ -141,14 +119,5 @@ impl RemoteSession {
                 Client::new(self.server.clone(), options, None).check_connection().await
             }
         }
-    }
-}
-
-/// Connects, and keeps the status of the resource up to date.
-pub(super) async fn watch_connection(client: &Client, channel: &SourceChannel) {
-    let mut status = client.status();
-    let _ = client.wait_connected().await;
-    while status.changed().await.is_ok() {
-        channel.request_health_check();
     }
 }

@@ -3,25 +3,25 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use connectors::mqtt::{Consumer, Subscriptions};
+use connectors::mqtt::Subscriptions;
+use mqtt::QoS;
 use mqtt::packet::{RetainHandling, SubscriptionOptions};
-use mqtt::{Message, QoS};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::fixed_id::{FixedIdSource, session_key};
+use super::remote::RemoteSession;
 use super::remote::fields::{ADDRESS, KEEPALIVE, PASSWORD, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, USERNAME};
-use super::remote::{RemoteSession, watch_connection};
-use crate::bridge::receiver::BridgeReceiver;
 use crate::component::ResourceType;
 use crate::definition::Resource;
 use crate::delivery::{BoxFuture, Sink};
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
 use crate::form::{Field, FieldKind, Params, STRICT_SOURCE};
-use crate::sinks::mqtt::fixed_session::{DeclaredSources, FixedSession};
-use crate::sinks::mqtt::subscribed::RemoteFilterFile;
-use crate::sinks::mqtt::target::{Mountpoint, parse_filter, parse_mqtt_version, with_random_suffix};
-use crate::source::election::Election;
-use crate::source::{self, RemoteMessages, Source, SourceChannel};
+use crate::link::Link;
+use crate::link::fixed_session::{DeclaredSources, FixedSession};
+use crate::link::receiver::{Receiver, Route};
+use crate::link::subscribed::RemoteFilterFile;
+use crate::link::target::{Mountpoint, parse_filter, parse_mqtt_version, with_random_suffix};
+use crate::source::{self, Source, SourceChannel};
 
 #[rustfmt::skip]
 pub const MQTT_SUBSCRIBER: ResourceType = ResourceType {
@@ -71,24 +71,8 @@ struct Subscriber {
     /// If set, `remote` never connects.
     fixed: Option<FixedIdSource>,
     subscriptions: Subscriptions,
-    mountpoint: Mountpoint,
     appends: bool,
-    is_clean: bool,
-    route: Route,
-}
-
-/// The way of the received messages.
-#[derive(Clone)]
-struct Route {
     keeps_echoes: bool,
-    /// Empty if the messages are published.
-    source_name: String,
-    server: String,
-}
-
-struct PublishingConsumer {
-    receiver: Arc<BridgeReceiver>,
-    channel: Arc<SourceChannel>,
     route: Route,
 }
 
@@ -128,6 +112,7 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
     if client_id.contains("${node}") || (client_id.is_empty() && !appends) {
         return Err("clientid must not be empty or contain ${node}, as all nodes use one session".into());
     }
+    let source_name = config.text("source_name");
     Ok(source::into_resource(Subscriber {
         remote: RemoteSession::new(
             config,
@@ -137,13 +122,12 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
         )?,
         fixed: FixedIdSource::new(config, &environment.node, &subscriptions)?,
         subscriptions,
-        mountpoint: Mountpoint::new(config.text("mountpoint"), &environment.node)?,
         appends,
-        is_clean: config.flag("clean_start"),
+        keeps_echoes: config.flag("keep_echoes"),
         route: Route {
-            keeps_echoes: config.flag("keep_echoes"),
-            source_name: config.text("source_name").to_owned(),
-            server: config.text("address").to_owned(),
+            mountpoint: Mountpoint::new(config.text("mountpoint"), &environment.node)?,
+            for_rules: (!source_name.is_empty()).then(|| (source_name.to_owned(), config.text("address").to_owned())),
+            ..Route::default()
         },
     }))
 }
@@ -152,15 +136,14 @@ impl Source for Subscriber {
     fn run<'a>(&'a self, channel: &'a Arc<SourceChannel>) -> BoxFuture<'a, ()> {
         Box::pin(async {
             if let Some(fixed) = &self.fixed {
-                let consumer = self.create_consumer(channel);
+                let receiver = self.create_receiver(channel);
                 tokio::select! {
-                    () = consumer.receiver.clone().announce_periodically() => return,
-                    () = fixed.run(channel, consumer.clone()) => return,
+                    () = receiver.clone().announce_periodically() => return,
+                    () = fixed.run(channel, receiver) => return,
                 }
             }
-            // A standby node also records the subscribed filters, because it may become the active node later.
-            RemoteFilterFile::load(&channel.node, &channel.id, &self.remote.options, &self.subscriptions).await;
-            self.remote.run(&Election::new(channel), || self.serve(channel)).await;
+            RemoteFilterFile::load(channel, &self.remote.options, &self.subscriptions).await;
+            self.remote.run(channel, || self.open_link(channel.clone())).await;
         })
     }
 
@@ -173,60 +156,29 @@ impl Source for Subscriber {
 }
 
 impl Subscriber {
-    fn create_consumer(&self, channel: &Arc<SourceChannel>) -> Arc<PublishingConsumer> {
+    fn create_receiver(&self, channel: &Arc<SourceChannel>) -> Arc<Receiver> {
         let SourceChannel { id, node, .. } = &**channel;
         // If each node subscribes, each gets its own echo of a message.
         let is_on_each_node = self.fixed.as_ref().is_some_and(|fixed| !fixed.is_elected);
         let listener = if is_on_each_node { format!("{}/{id}", node.name()) } else { id.clone() };
-        let receiver = BridgeReceiver::new(id, self.remote.broker, &self.mountpoint, listener, node, Arc::default());
-        let receiver = Arc::new(receiver.with_version(self.remote.options.version));
-        if !self.route.keeps_echoes {
+        let route = Route { name: id.clone(), broker: self.remote.broker, ..self.route.clone() };
+        let receiver = Receiver::new(channel, route, listener, self.remote.options.version.is_v5());
+        if !self.keeps_echoes {
             receiver.set_echo_filters(self.subscriptions.keys().cloned().collect());
         }
-        Arc::new(PublishingConsumer { receiver, channel: channel.clone(), route: self.route.clone() })
+        receiver
     }
 
-    async fn serve(&self, channel: &Arc<SourceChannel>) {
-        let SourceChannel { id, node, .. } = &**channel;
-        let subscribed = RemoteFilterFile::load(node, id, &self.remote.options, &self.subscriptions).await;
-        let consumer = self.create_consumer(channel);
-        let suffix = match (self.appends, self.is_clean) {
+    async fn open_link(&self, channel: Arc<SourceChannel>) -> Link {
+        let (mut options, receiver) = (self.remote.options.clone(), self.create_receiver(&channel));
+        options.client_id += &match (self.appends, options.clean_start) {
             (true, true) => with_random_suffix(""),
-            (true, false) => format!("_{:012x}", xxh3_64(id.as_bytes()) >> 16),
+            (true, false) => format!("_{:012x}", xxh3_64(channel.id.as_bytes()) >> 16),
             (false, _) => String::new(),
         };
-        let client = self.remote.create_client(&suffix, consumer.clone());
-        client.subscribe(self.subscriptions.clone());
-        client.set_removes_unknown_filters(true);
-        tokio::join!(
-            subscribed.sync_with_client(&client),
-            consumer.receiver.clone().announce_periodically(),
-            watch_connection(&client, channel)
-        );
-    }
-}
-
-impl Consumer for PublishingConsumer {
-    fn consume(self: Arc<Self>, mut messages: Vec<Message>) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            let received = messages.len();
-            if !self.route.keeps_echoes {
-                self.receiver.drop_echoes(&mut messages).await;
-            }
-            self.channel.count_skipped(received - messages.len());
-            let mount = |message: &Message| {
-                self.receiver
-                    .add_mountpoint_and_origin(&message.view())
-                    .map_err(|why| self.channel.count_failed(why.into()))
-                    .ok()
-            };
-            let messages: Vec<_> = messages.iter().filter_map(mount).collect();
-            let Route { source_name, server, .. } = &self.route;
-            if source_name.is_empty() {
-                self.channel.publish(&messages).await;
-            } else {
-                self.channel.pass_to_rules(RemoteMessages { source_name, server, messages: &messages }).await;
-            }
-        })
+        let report = move |_: &_| channel.request_health_check();
+        let link = Link::subscribe((&self.remote.server, options), &receiver, &self.subscriptions, report).await;
+        link.client.set_removes_unknown_filters(true);
+        link
     }
 }

@@ -1,12 +1,6 @@
 //! The sink that bridges and rules use for another MQTT broker. The data of a record is a message in its canonical encoding.
 
 mod action;
-pub mod echoes;
-pub(crate) mod fixed_session;
-pub(crate) mod mark;
-pub(crate) mod own_echoes;
-pub(crate) mod subscribed;
-pub(crate) mod target;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,9 +10,9 @@ use mqtt::Message;
 use serde_json::{Value, json};
 
 use crate::delivery::{BoxFuture, KeyOrdering, Outcome, ProbeResult, Record, Sink, SinkLimits};
+use crate::link::echoes::ExpectedEchoes;
+use crate::link::own_echoes::{OwnEchoes, own_echo_hash};
 pub use action::{BRIDGE_MQTT, DATA_TO_MQTT_BROKER};
-use echoes::ExpectedEchoes;
-use own_echoes::OwnEchoes;
 
 /// Maximum number of records in a batch. It is large, because the inflight window runs empty at the end of each batch.
 pub(crate) const BATCH_MAX: usize = 4_096;
@@ -42,7 +36,7 @@ impl MqttSink {
         let own = self.own_echoes.as_ref().zip(self.no_local.as_ref());
         let echoes_at = |bridge: &str| {
             let all = self.echoes.hashes_for_bridge(&messages, bridge).into_iter();
-            all.map(|(at, fingerprint)| (at, own_echoes::own_echo_hash(&messages[at], fingerprint))).collect()
+            all.map(|(at, fingerprint)| (at, own_echo_hash(&messages[at], fingerprint))).collect()
         };
         let sending = own.map(|(own, bridge)| own.register_expected(|| echoes_at(bridge)));
         let results = client.publish(messages).await;

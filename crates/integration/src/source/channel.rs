@@ -1,21 +1,19 @@
-//! The source channel: the interface through which a running source uses its node.
+//! The source channel: the interface through which a running source or bridge uses its node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use mqtt::Message;
-use node::{LifecyclePhase, Node, Publisher};
+use node::{Node, Publisher};
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::publishing::{filter_publishable, publish_from_source};
 use crate::delivery::BoxFuture;
-use crate::record_kinds::{RESOURCES, RULES};
 
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of messages on which the rules run before other tasks of the thread get their turn.
@@ -38,15 +36,18 @@ pub(crate) struct RemoteMessages<'a> {
 
 /// Publishes the messages of one source, and counts them.
 pub struct SourceChannel {
-    /// The id of the resource.
+    /// The id of the resource, or `bridge.mqtt.NAME`.
     pub id: String,
     pub node: Arc<Node>,
-    publisher: Publisher,
-    rules: Arc<dyn SourceRules>,
-    pub(super) metrics: Mutex<SourceMetrics>,
+    pub(super) publisher: Publisher,
+    /// `None` for a bridge.
+    pub(super) rules: Option<Arc<dyn SourceRules>>,
+    pub(crate) metrics: Mutex<SourceMetrics>,
     pub(super) is_ending: watch::Sender<bool>,
     is_deleted: AtomicBool,
-    pub(super) demand: Mutex<WantedFilters>,
+    pub(super) demand: Mutex<Arc<WantedFilters>>,
+    /// The topic filters that each peer last reported as wanted.
+    pub(super) demands_of_peers: Mutex<BTreeMap<String, Arc<WantedFilters>>>,
     wants_check: Arc<Notify>,
     logged_at: Mutex<Option<Instant>>,
 }
@@ -76,41 +77,22 @@ pub struct SourceMetrics {
     pub speed_last5m: f64,
 }
 
-/// The state of a source that peers poll.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct SourceReport {
-    /// Whether the node takes part in the election, as the active node or as a standby.
-    pub(super) is_candidate: bool,
-    pub(super) is_active: bool,
-    pub(super) demand: Option<WantedFilters>,
-}
-
 /// The filters that the clients of one node want from a source.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct WantedFilters {
     /// A hash of the filters, or 0 if there are none.
     pub digest: u64,
-    #[serde(serialize_with = "serialize_shared", deserialize_with = "deserialize_shared")]
-    pub filters: Arc<BTreeSet<String>>,
-}
-
-fn serialize_shared<S: serde::Serializer>(filters: &BTreeSet<String>, to: S) -> Result<S::Ok, S::Error> {
-    filters.serialize(to)
-}
-
-fn deserialize_shared<'a, D: serde::Deserializer<'a>>(from: D) -> Result<Arc<BTreeSet<String>>, D::Error> {
-    BTreeSet::deserialize(from).map(Arc::new)
+    pub filters: BTreeSet<String>,
 }
 
 /// A guard that counts messages as `waiting` until it is dropped, so the count stays right if the wait is cancelled.
 struct WaitingGuard<'a>(&'a SourceChannel, u64);
 
 impl SourceChannel {
-    pub(super) fn new(
+    pub(crate) fn new(
         id: &str,
         node: &Arc<Node>,
-        rules: Arc<dyn SourceRules>,
+        rules: Option<Arc<dyn SourceRules>>,
         wants_check: Arc<Notify>,
     ) -> SourceChannel {
         SourceChannel {
@@ -122,6 +104,7 @@ impl SourceChannel {
             is_ending: watch::Sender::new(false),
             is_deleted: AtomicBool::new(false),
             demand: Mutex::default(),
+            demands_of_peers: Mutex::default(),
             wants_check,
             logged_at: Mutex::default(),
         }
@@ -130,7 +113,7 @@ impl SourceChannel {
     /// Publishes the messages with valid topics in order, and returns when a client would have got a PUBACK for each. Under
     /// back-pressure it waits without a time limit, and on a stopping node it may never return.
     pub async fn publish(&self, messages: &[Message]) {
-        let messages = &filter_publishable(&self.node, messages, |why| self.count_failed(why));
+        let messages = &self.filter_publishable(messages);
         let count = messages.len() as u64;
         self.metrics.lock().waiting += count;
         let _waiting = WaitingGuard(self, count);
@@ -138,28 +121,17 @@ impl SourceChannel {
         self.metrics.lock().published += count;
     }
 
-    async fn publish_for_tenants(&self, messages: &[Message]) {
-        // The prefix is in the mount point or the topic of the resource, or in a rule that republishes its messages.
-        let feeds = |tenant: &str| {
-            let has = |record: &[u8], text: &str| String::from_utf8_lossy(record).contains(text);
-            let (prefix, rules) = (mqtt::tenant::qualify(tenant, ""), self.node.records(RULES).all());
-            self.node.records(RESOURCES).get(&self.id).is_some_and(|record| has(&record, &prefix))
-                || rules.values().any(|rule| has(rule, &prefix) && has(rule, &self.id))
-        };
-        publish_from_source((&self.node, &self.publisher), messages, feeds, |why| self.count_failed(why)).await;
-    }
-
     /// Passes messages to the rules that read the source, and returns when their results are safe. Subscribers get only what
     /// these rules republish.
     pub(crate) async fn pass_to_rules(&self, remote: RemoteMessages<'_>) {
+        let Some(rules) = &self.rules else { return };
         for messages in remote.messages.chunks(RULE_BATCH_MAX) {
             let count = messages.len() as u64;
             self.metrics.lock().waiting += count;
             let _waiting = WaitingGuard(self, count);
-            match self.rules.run(RemoteMessages { messages, ..remote }).await {
+            match rules.run(RemoteMessages { messages, ..remote }).await {
                 Ok(results) => {
-                    let results = filter_publishable(&self.node, &results, |why| self.count_failed(why));
-                    self.publish_for_tenants(&results).await;
+                    self.publish_for_tenants(&self.filter_publishable(&results)).await;
                     self.metrics.lock().published += count;
                 }
                 Err(why) => messages.iter().for_each(|_| self.count_failed(why.clone())),
@@ -185,16 +157,7 @@ impl SourceChannel {
 
     pub(crate) fn set_wanted_filters(&self, filters: BTreeSet<String>) {
         let digest = filters.iter().fold(0, |seed, filter| xxh3_64_with_seed(filter.as_bytes(), seed));
-        *self.demand.lock() = WantedFilters { digest, filters: Arc::new(filters) };
-    }
-
-    pub(crate) fn report_for_peer(&self, known: Option<u64>) -> SourceReport {
-        let demand = self.demand.lock().clone();
-        SourceReport {
-            is_candidate: self.node.phase() == LifecyclePhase::Running && !*self.is_ending.borrow(),
-            is_active: self.metrics.lock().is_active,
-            demand: known.is_some_and(|known| known != demand.digest).then_some(demand),
-        }
+        *self.demand.lock() = Arc::new(WantedFilters { digest, filters });
     }
 
     pub fn set_active(&self, is_active: bool) {

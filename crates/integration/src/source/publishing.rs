@@ -8,74 +8,93 @@ use mqtt::Message;
 use node::{FullQueuePolicy, LifecyclePhase, Node, Publisher};
 use tokio::time::sleep;
 
+use super::channel::SourceChannel;
+use crate::record_kinds::{RESOURCES, RULES};
+
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
 const TENANT_PAUSE: Duration = Duration::from_millis(100);
 /// Delay before a retry after a failed write. It is long, as connected subscribers get the messages again with each attempt.
 const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 
-/// Returns the messages that may be published. For each other message, `report` gets the reason.
-pub(crate) fn filter_publishable(node: &Node, messages: &[Message], mut report: impl FnMut(String)) -> Vec<Message> {
-    let delays = node.settings().modules.delayed;
-    let is_publishable = |message: &&Message| {
-        let message = message.view();
-        let topic = delayed::target_topic(message.topic).unwrap_or(message.topic);
-        let why = if topic.split('/').next() == Some("$SYS") {
-            "only this cluster publishes to $SYS: set a mount point"
-        } else if mqtt::topic::has_discouraged_characters(topic) {
-            "the topic has a control character, at which many subscribers close their connection"
-        } else if delays && delayed::is_malformed(message.topic, message.created) {
-            "the topic is no valid $delayed/SECONDS/TOPIC"
-        } else {
-            return true;
+impl SourceChannel {
+    /// Returns the messages that may be published. The others count as failed.
+    pub(super) fn filter_publishable(&self, messages: &[Message]) -> Vec<Message> {
+        let delays = self.node.settings().modules.delayed;
+        let is_publishable = |message: &&Message| {
+            let message = message.view();
+            let topic = delayed::target_topic(message.topic).unwrap_or(message.topic);
+            let why = if topic.split('/').next() == Some("$SYS") {
+                "only this cluster publishes to $SYS: set a mount point"
+            } else if mqtt::topic::has_discouraged_characters(topic) {
+                "the topic has a control character, at which many subscribers close their connection"
+            } else if delays && delayed::is_malformed(message.topic, message.created) {
+                "the topic is no valid $delayed/SECONDS/TOPIC"
+            } else {
+                return true;
+            };
+            self.count_failed(format!("{:.200}: {why}", message.topic));
+            false
         };
-        report(format!("{:.200}: {why}", message.topic));
-        false
-    };
-    messages.iter().filter(is_publishable).cloned().collect()
-}
+        messages.iter().filter(is_publishable).cloned().collect()
+    }
 
-/// Like [`publish_until_confirmed`], and counts the messages for tenants in their usage (ADR 0148).
-///
-/// `feeds` says whether the source is set up for a tenant. It then waits for that tenant: at its limits, and while it is not active.
-/// Any other source may serve many tenants, and must not stop for one. Its messages for a suspended tenant go to `report`.
-pub(crate) async fn publish_from_source(
-    (node, publisher): (&Node, &Publisher),
-    messages: &[Message],
-    feeds: impl Fn(&str) -> bool,
-    mut report: impl FnMut(String),
-) {
-    fn owner(message: &Message) -> Option<&str> {
-        mqtt::tenant::reserved_target(message.view().topic).and_then(mqtt::tenant::of)
-    }
-    let mut admitted = Vec::new();
-    for mut run in messages.chunk_by(|first, second| owner(first) == owner(second)) {
-        let Some(tenant) = owner(&run[0]) else {
-            admitted.extend_from_slice(run);
-            continue;
-        };
-        if !feeds(tenant) {
-            if node.access_control().lists().tenant(tenant).is_some_and(|it| it.state != TenantState::Active) {
-                run.iter().for_each(|_| report(format!("the tenant {tenant} is not active")));
-            } else {
-                node.count_tenant_messages(tenant, run);
+    /// Like [`publish_until_confirmed`], and counts the messages for tenants in their usage (ADR 0148).
+    ///
+    /// A source that is set up for a tenant waits for that tenant: at its limits, and while it is not active. Any other source
+    /// may serve many tenants, and must not stop for one. Its messages for a suspended tenant count as failed.
+    pub(super) async fn publish_for_tenants(&self, messages: &[Message]) {
+        fn owner(message: &Message) -> Option<&str> {
+            mqtt::tenant::reserved_target(message.view().topic).and_then(mqtt::tenant::of)
+        }
+        let (node, publisher, mut admitted) = (&*self.node, &self.publisher, Vec::new());
+        for mut run in messages.chunk_by(|first, second| owner(first) == owner(second)) {
+            let Some(tenant) = owner(&run[0]) else {
                 admitted.extend_from_slice(run);
+                continue;
+            };
+            if !self.is_set_up_for(tenant) {
+                if node.access_control().lists().tenant(tenant).is_some_and(|it| it.state != TenantState::Active) {
+                    run.iter().for_each(|_| self.count_failed(format!("the tenant {tenant} is not active")));
+                } else {
+                    node.count_tenant_messages(tenant, run);
+                    admitted.extend_from_slice(run);
+                }
+                continue;
             }
-            continue;
-        }
-        publish_until_confirmed(node, publisher, &std::mem::take(&mut admitted)).await;
-        while !run.is_empty() {
-            let record = node.access_control().lists().tenant(tenant).map(|it| (it.state, it.limits.max_publish_rate));
-            let rate = record.and_then(|(_, rate)| rate).unwrap_or(u64::MAX);
-            let (part, rest) = run.split_at(rate.min(run.len() as u64) as usize);
-            if matches!(record, Some((TenantState::Active, _))) && node.admit_tenant_messages(tenant, part).is_ok() {
-                publish_until_confirmed(node, publisher, part).await;
-                run = rest;
-            } else {
-                sleep(TENANT_PAUSE).await;
+            publish_until_confirmed(node, publisher, &std::mem::take(&mut admitted)).await;
+            while !run.is_empty() {
+                let record =
+                    node.access_control().lists().tenant(tenant).map(|it| (it.state, it.limits.max_publish_rate));
+                let rate = record.and_then(|(_, rate)| rate).unwrap_or(u64::MAX);
+                let (part, rest) = run.split_at(rate.min(run.len() as u64) as usize);
+                if matches!(record, Some((TenantState::Active, _))) && node.admit_tenant_messages(tenant, part).is_ok()
+                {
+                    publish_until_confirmed(node, publisher, part).await;
+                    run = rest;
+                } else {
+                    sleep(TENANT_PAUSE).await;
+                }
             }
         }
+        publish_until_confirmed(node, publisher, &admitted).await;
     }
-    publish_until_confirmed(node, publisher, &admitted).await;
+
+    /// The prefix of a tenant is in the settings of a bridge, in those of a resource, or in a rule that republishes its messages.
+    fn is_set_up_for(&self, tenant: &str) -> bool {
+        let prefix = mqtt::tenant::qualify(tenant, "");
+        if self.rules.is_none() {
+            let own = format!("{}.", self.id);
+            return self
+                .node
+                .settings()
+                .values
+                .iter()
+                .any(|(key, value)| key.starts_with(&own) && value.contains(&prefix));
+        }
+        let has = |record: &[u8], text: &str| String::from_utf8_lossy(record).contains(text);
+        self.node.records(RESOURCES).get(&self.id).is_some_and(|record| has(&record, &prefix))
+            || self.node.records(RULES).all().values().any(|rule| has(rule, &prefix) && has(rule, &self.id))
+    }
 }
 
 /// Retries publishing until all messages are confirmed. A starting, joining or stopping node accepts no messages, so the

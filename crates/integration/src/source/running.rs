@@ -38,7 +38,7 @@ impl Sources {
 
     pub fn start(&self, id: &str, source: Arc<dyn Source>, wants_check: Arc<Notify>) -> RunningSource {
         let (channel, mut tasks) =
-            (Arc::new(SourceChannel::new(id, &self.node, self.rules.clone(), wants_check)), self.tasks.lock());
+            (Arc::new(SourceChannel::new(id, &self.node, Some(self.rules.clone()), wants_check)), self.tasks.lock());
         tasks.retain(|(_, task)| !task.is_finished());
         let former = tasks.extract_if(.., |(other, _)| other.id == id).next().map(|(_, task)| task);
         tasks.push((channel.clone(), self.delivery.spawn(run(source, channel.clone(), former))));

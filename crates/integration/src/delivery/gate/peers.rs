@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cluster::NodeName;
 use futures_util::future::join_all;
 use node::Node;
 use parking_lot::Mutex;
@@ -25,28 +24,18 @@ impl Peers {
         Peers { node: node.clone(), silent_since: Mutex::default() }
     }
 
-    pub(super) fn has_peers(&self) -> bool {
-        self.node.has_peers()
-    }
-
     pub(super) async fn query_oldest_stamps(&self, resource: &str, keys: &BTreeSet<u64>) -> OldestStamps {
-        let mut peers = self.node.cluster_status().await.running_nodes;
+        let mut peers = crate::peers::running(&self.node).await;
         self.silent_since.lock().retain(|peer, since| since.elapsed() < SILENCE && peers.contains(peer));
-        peers.retain(|peer| *peer != self.node.name() && !self.silent_since.lock().contains_key(peer));
-        // `admin/src/api/resources.rs` answers this query.
-        let body = json!({"FirstStamps": [resource, keys]}).to_string().into_bytes();
+        peers.retain(|peer| !self.silent_since.lock().contains_key(peer));
+        let ask = |peer| crate::peers::ask(&self.node, peer, json!({"FirstStamps": [resource, keys]}), ANSWER_LIMIT);
         let mut all = OldestStamps::default();
-        for (peer, answer) in peers.iter().zip(join_all(peers.iter().map(|peer| self.query_peer(peer, &body))).await) {
+        for (peer, answer) in peers.iter().zip(join_all(Vec::from_iter(peers.iter().map(|peer| ask(peer)))).await) {
             match answer {
-                Some(firsts) => all.merge(firsts),
-                None => _ = self.silent_since.lock().insert(peer.clone(), Instant::now()),
+                Ok(firsts) => all.merge(firsts),
+                Err(_) => _ = self.silent_since.lock().insert(peer.clone(), Instant::now()),
             }
         }
         all
-    }
-
-    async fn query_peer(&self, peer: &str, body: &[u8]) -> Option<OldestStamps> {
-        let asked = self.node.ask_member(NodeName::parse(peer).ok()?, body.to_vec(), ANSWER_LIMIT);
-        serde_json::from_slice(&asked.await.ok()?.ok()?).ok()
     }
 }

@@ -8,14 +8,15 @@ use connectors::mqtt::{BridgeOptions, Client, Options};
 use mqtt::{Epoch, MessageRef, QoS};
 use rules::{Dialect, Escape, Template, Value};
 
-use super::echoes::ExpectedEchoes;
-use super::fixed_session::FixedSession;
-use super::target::{Address, Mountpoint, parse_mqtt_version, with_random_suffix};
-use super::{MqttSink, mark};
+use super::MqttSink;
 use crate::component::{ActionType, Behaviour, Encoder, ResourceType, ResultOrigin};
 use crate::delivery::Sink;
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
 use crate::form::{DIALECT, Field, FieldKind, Params};
+use crate::link::echoes::ExpectedEchoes;
+use crate::link::fixed_session::FixedSession;
+use crate::link::mark;
+use crate::link::target::{Address, Mountpoint, parse_mqtt_version, with_random_suffix};
 use crate::message_fields::{ConstantOrTemplate, PropertyList, parse_qos, parse_retain};
 
 /// The default of `ciphers`. FlockMQ ignores the value, but EMQ X 4.4 uses it when it imports the resource.

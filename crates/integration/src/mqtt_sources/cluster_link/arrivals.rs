@@ -8,7 +8,7 @@ use mqtt::{Epoch, Message, MessageRef, Properties, Property};
 
 use super::topics::LinkTopics;
 use crate::delivery::BoxFuture;
-use crate::sinks::mqtt::mark;
+use crate::link::mark;
 use crate::source::SourceChannel;
 
 pub(super) struct LinkConsumer {

@@ -8,7 +8,7 @@ use connectors::mqtt::IDENTIFIED_LEVELS_MAX;
 use mqtt::topic::intersection;
 use mqtt::topic::{ParsedFilter, has_discouraged_characters, matches};
 
-use crate::sinks::mqtt::target::parse_filter;
+use crate::link::target::parse_filter;
 
 /// Maximum number of filters. With more filters or more bytes, a link subscribes to all its configured topics instead. The
 /// byte limit ensures that the filters fit into one reply between nodes.

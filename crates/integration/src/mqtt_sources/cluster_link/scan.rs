@@ -7,8 +7,8 @@ use std::time::Instant;
 use node::Node;
 
 use super::topics::{BoundedFilterSet, LinkTopics};
+use crate::link::election::POLL_INTERVAL;
 use crate::source::SourceChannel;
-use crate::source::election::POLL_INTERVAL;
 
 /// The pause between two scans is at least this many times as long as the last scan took.
 const PAUSE_FACTOR: u32 = 4;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use mqtt::topic::{ParsedFilter, matches, valid_name};
 use mqtt::{MessageRef, Properties, Property, QoS, tenant};
 
-use crate::sinks::mqtt::target::Mountpoint;
+use super::target::Mountpoint;
 
 /// The entries of one direction, in the order of their precedence.
 #[derive(Clone, Default)]
-pub(super) struct TopicMap(Arc<[Entry]>);
+pub(crate) struct TopicMap(Arc<[Entry]>);
 
 #[derive(Clone)]
 struct Entry {

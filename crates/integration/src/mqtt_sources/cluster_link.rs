@@ -10,20 +10,21 @@ mod scan;
 mod topics;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use broker::routing::linked::CLIENT_PREFIX;
 use connectors::mqtt::Client;
 use mqtt::packet::{RetainHandling, SubscriptionOptions};
 use mqtt::{QoS, Version};
 
+use super::remote::RemoteSession;
 use super::remote::fields::{ADDRESS, KEEPALIVE, PASSWORD, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, USERNAME};
-use super::remote::{RemoteSession, watch_connection};
 use crate::component::ResourceType;
 use crate::delivery::{BoxFuture, Sink};
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
 use crate::form::{Field, FieldKind, Params};
-use crate::source::election::{Election, POLL_INTERVAL};
+use crate::link::Link;
+use crate::link::election::POLL_INTERVAL;
 use crate::source::{self, Source, SourceChannel};
 use arrivals::LinkConsumer;
 use topics::{LingeringFilters, LinkTopics};
@@ -64,7 +65,7 @@ struct ClusterLink {
     remote: RemoteSession,
     topics: LinkTopics,
     is_on_demand: bool,
-    linger: std::time::Duration,
+    linger: Duration,
 }
 
 fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
@@ -90,10 +91,9 @@ impl Source for ClusterLink {
             if !self.is_on_demand {
                 channel.set_wanted_filters(self.topics.all());
             }
-            let election = Election::new(channel);
             tokio::select! {
                 () = scan::track_wanted_filters(channel, &self.topics), if self.is_on_demand => {}
-                () = self.remote.run(&election, || self.serve(&election)) => {}
+                () = self.remote.run(channel, || async { self.open_link(channel) }) => {}
             }
         })
     }
@@ -104,29 +104,31 @@ impl Source for ClusterLink {
 }
 
 impl ClusterLink {
-    async fn serve(&self, election: &Election<'_>) {
-        let arrivals = LinkConsumer { channel: election.channel.clone(), topics: self.topics.clone() };
-        let client = self.remote.create_client("", Arc::new(arrivals));
-        tokio::join!(self.sync_subscriptions(&client, election), watch_connection(&client, election.channel));
+    fn open_link(&self, channel: &Arc<SourceChannel>) -> Link {
+        let (arrivals, own) = (LinkConsumer { channel: channel.clone(), topics: self.topics.clone() }, channel.clone());
+        let client = Client::new(self.remote.server.clone(), self.remote.options.clone(), Some(Arc::new(arrivals)));
+        let link = Link::open(channel, client, move |_| own.request_health_check());
+        link.spawn(sync_subscriptions(link.client.clone(), channel.clone(), self.topics.clone(), self.linger));
+        link
     }
+}
 
-    async fn sync_subscriptions(&self, client: &Client, election: &Election<'_>) {
-        let (mut filters, mut digests) = (LingeringFilters::new(self.linger), Vec::new());
-        let mut complete_since = Instant::now();
-        loop {
-            let (demands, now) = (election.all_wanted_filters(), Instant::now());
-            let before = std::mem::replace(&mut digests, demands.iter().map(|demand| demand.digest).collect());
-            let wanted = demands.iter().flat_map(|demand| demand.filters.iter());
-            let has_new = before != digests && filters.set_wanted(self.topics.filters_or_all(wanted), now);
-            if filters.expire(now) || has_new {
-                client.subscribe(filters.all().map(|filter| (filter.clone(), OPTIONS)).collect());
-            }
-            // In a network split, unknown remote subscriptions are kept: they may serve sessions that this node cannot see.
-            if election.channel.node.has_unreachable_peer() {
-                complete_since = now;
-            }
-            client.set_removes_unknown_filters(now >= complete_since + self.linger);
-            tokio::time::sleep(POLL_INTERVAL / 2).await;
+async fn sync_subscriptions(client: Arc<Client>, channel: Arc<SourceChannel>, topics: LinkTopics, linger: Duration) {
+    let (mut filters, mut digests) = (LingeringFilters::new(linger), Vec::new());
+    let mut complete_since = Instant::now();
+    loop {
+        let (demands, now) = (channel.all_wanted_filters(), Instant::now());
+        let before = std::mem::replace(&mut digests, demands.iter().map(|demand| demand.digest).collect());
+        let wanted = demands.iter().flat_map(|demand| demand.filters.iter());
+        let has_new = before != digests && filters.set_wanted(topics.filters_or_all(wanted), now);
+        if filters.expire(now) || has_new {
+            client.subscribe(filters.all().map(|filter| (filter.clone(), OPTIONS)).collect());
         }
+        // In a network split, unknown remote subscriptions are kept: they may serve sessions that this node cannot see.
+        if channel.node.has_unreachable_peer() {
+            complete_since = now;
+        }
+        client.set_removes_unknown_filters(now >= complete_since + linger);
+        tokio::time::sleep(POLL_INTERVAL / 2).await;
     }
 }

@@ -40,8 +40,8 @@ struct Connection {
     subscribed: Option<Subscriptions>,
 }
 
-/// Keeps a source attached to its session until it is dropped.
-pub(crate) struct AttachedSource<'a>(&'a FixedSession, &'a str);
+/// Keeps the source with this id attached to its session until it is dropped.
+pub(crate) struct AttachedSource<'a>(pub &'a FixedSession, pub &'a str);
 
 impl FixedSession {
     pub fn find(key: SessionKey) -> Arc<FixedSession> {
@@ -64,11 +64,6 @@ impl FixedSession {
             state.connections.push(Connection { client: Arc::downgrade(&client), is_clean, subscribed: None })
         });
         client
-    }
-
-    pub fn attach<'a>(&'a self, source: &'a str, consumer: Option<Arc<dyn Consumer>>) -> AttachedSource<'a> {
-        self.change(|state| _ = state.running.insert(source.to_owned(), consumer));
-        AttachedSource(self, source)
     }
 
     /// Fails if there is no connection, or if the broker has refused one of these subscriptions.
@@ -146,6 +141,12 @@ impl Consumer for FixedSession {
                 }
             }
         })
+    }
+}
+
+impl AttachedSource<'_> {
+    pub fn set_consumer(&self, consumer: Option<Arc<dyn Consumer>>) {
+        self.0.change(|state| _ = state.running.insert(self.1.to_owned(), consumer));
     }
 }
 

@@ -1,7 +1,7 @@
-//! The one connection that all nodes of a cluster share for a bridge (`connections = one`).
+//! The owner of the connection of a started bridge, and the sink of its queue.
 //!
-//! Each node queues the messages that are published on it. So the loss of the *active* node, which holds the connection,
-//! costs no message of the others.
+//! With `connections = one` only the *active* node has the connection, and the others relay their batches to it. Each node
+//! queues the messages that are published on it. So the loss of the active node costs no message of the others.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,15 +15,16 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::election::{BridgeRole, Election, Poll, StartMarker, poll_peers};
-use super::link::{BridgeConnection, BridgeServices, load_remote_filters};
-use super::retained::RestoringSink;
+use super::connection::BridgeConnection;
+use super::services::BridgeServices;
 use super::setup::{BridgeSetup, Connections};
-use super::status::BridgeState;
+use super::start_marker::StartMarker;
+use super::status::{BridgeChange, BridgeRole, BridgeState, poll_roles};
 use crate::delivery::relay::{self, Reassembly, RelayAnswer, RelayPart};
 use crate::delivery::{BoxFuture, KeyOrdering, Outcome, ProbeResult, Record, Sink, SinkLimits};
+use crate::link::election::{Election, POLL_INTERVAL, Poll};
+use crate::link::subscribed::RemoteFilterFile;
 use crate::sinks::mqtt::{self, BATCH_MAX};
-use crate::source::election::POLL_INTERVAL;
 
 /// Maximum time that a batch or a command waits for an election and the first attempt to connect.
 const CONNECT_WAIT: Duration = Duration::from_secs(5);
@@ -39,24 +40,29 @@ pub(super) struct Holder {
     pub error: Option<String>,
 }
 
-pub(super) struct SharedConnection {
+pub(super) struct ConnectionOwner {
     setup: BridgeSetup,
-    services: BridgeServices,
+    services: Arc<BridgeServices>,
     is_down: Arc<AtomicBool>,
     /// The connection, while this node is active.
-    own: Mutex<Option<BridgeConnection>>,
+    own: Mutex<Option<Arc<BridgeConnection>>>,
     is_candidate: AtomicBool,
     /// Stays true until the connection has been closed.
     is_active: AtomicBool,
     holder: watch::Sender<Holder>,
     reassembly: Mutex<Reassembly>,
     stop: Notify,
+    /// The task of the election. `None` if each node connects.
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
-impl SharedConnection {
-    pub fn open(setup: &BridgeSetup, services: &BridgeServices, is_down: &Arc<AtomicBool>) -> Arc<SharedConnection> {
-        let shared = Arc::new(SharedConnection {
+impl ConnectionOwner {
+    pub async fn open(
+        setup: &BridgeSetup,
+        services: &Arc<BridgeServices>,
+        is_down: &Arc<AtomicBool>,
+    ) -> Arc<ConnectionOwner> {
+        let owner = Arc::new(ConnectionOwner {
             setup: setup.clone(),
             services: services.clone(),
             is_down: is_down.clone(),
@@ -68,8 +74,28 @@ impl SharedConnection {
             stop: Notify::new(),
             task: Mutex::default(),
         });
-        *shared.task.lock() = Some(services.delivery.spawn(shared.clone().run()));
-        shared
+        let own = owner.clone();
+        if owner.is_shared() {
+            *owner.task.lock() = Some(services.delivery.spawn(own.run()));
+        } else {
+            let _ =
+                services.delivery.spawn(async move { own.connect(own.services.node.cluster_id().await).await }).await;
+        }
+        owner
+    }
+
+    pub fn is_shared(&self) -> bool {
+        self.setup.connections != Connections::EachNode
+    }
+
+    pub fn connection(&self) -> Option<Arc<BridgeConnection>> {
+        self.own.lock().clone()
+    }
+
+    async fn connect(&self, cluster: ClusterId) {
+        let setup = self.setup.in_cluster(cluster, self.services.node.name());
+        let connection = BridgeConnection::open(setup, &self.services, &self.is_down).await;
+        *self.own.lock() = Some(Arc::new(connection));
     }
 
     pub async fn close(&self) {
@@ -77,15 +103,20 @@ impl SharedConnection {
         let task = self.task.lock().take();
         if let Some(task) = task {
             let _ = task.await;
+        } else if let Some(connection) = self.connection() {
+            connection.close().await;
         }
     }
 
     pub fn holder(&self) -> Holder {
-        self.holder.borrow().clone()
+        match self.connection().filter(|_| !self.is_shared()).map(|it| it.state()) {
+            Some((state, error)) => Holder { node: None, state, error },
+            None => self.holder.borrow().clone(),
+        }
     }
 
     pub fn role(&self) -> BridgeRole {
-        let (state, error) = self.own.lock().as_ref().map_or((BridgeState::Connecting, None), BridgeConnection::state);
+        let (state, error) = self.connection().map_or((BridgeState::Connecting, None), |it| it.state());
         let [is_candidate, is_active] = [&self.is_candidate, &self.is_active].map(|flag| flag.load(Ordering::Relaxed));
         BridgeRole { is_candidate, is_active, state, error, ..BridgeRole::default() }
     }
@@ -95,15 +126,15 @@ impl SharedConnection {
         let node = &self.services.node;
         let (mut election, mut marker) = (Election::new(node.name(), &self.setup.name), StartMarker::new(node));
         let needs_marker = self.setup.connections == Connections::One { waits_for_cluster: true };
-        // A standby node records the subscriptions too, because it may be the active node after their next change.
-        load_remote_filters(&self.setup, node).await;
+        let BridgeSetup { name, options, subscriptions, .. } = &self.setup;
+        RemoteFilterFile::load(&self.services.channel(name), options, subscriptions).await;
         let mut last_cluster = None;
         loop {
             let survey = async {
                 let is_running = node.phase() == LifecyclePhase::Running && !node.is_joining();
                 let waits = is_running && needs_marker && !marker.allows(node).await;
                 self.is_candidate.store(is_running && !waits, Ordering::Relaxed);
-                (waits, poll_peers(node, &self.setup.name).await, node.cluster_id().await)
+                (waits, poll_roles(node, name).await, node.cluster_id().await)
             };
             let (waits, poll, cluster) = tokio::select! {
                 () = self.stop.notified() => break,
@@ -132,9 +163,10 @@ impl SharedConnection {
         }
         tracing::info!(bridge = self.setup.name, is_active, "the role of this node for a bridge has changed");
         self.services.set_alarm(&self.setup.name, None);
-        let new = cluster.map(|cluster| BridgeConnection::open(&self.setup, cluster, &self.services, &self.is_down));
-        let old = std::mem::replace(&mut *self.own.lock(), new);
-        if let Some(old) = old {
+        let old = self.own.lock().take();
+        if let Some(cluster) = cluster {
+            self.connect(cluster).await;
+        } else if let Some(old) = old {
             old.close().await;
             self.services.set_alarm(&self.setup.name, None);
         }
@@ -142,7 +174,7 @@ impl SharedConnection {
     }
 
     /// `obstacle` is the reason why this node does not stand for election.
-    fn update_holder(&self, poll: &Poll, obstacle: Option<&str>) {
+    fn update_holder(&self, poll: &Poll<BridgeRole>, obstacle: Option<&str>) {
         self.reassembly.lock().retain_peers(|name| poll.iter().any(|(peer, _)| peer == name));
         let (own, before) = (self.role(), self.holder());
         let peers = poll.iter().filter_map(|(peer, role)| Some((peer.as_str(), role.as_ref()?)));
@@ -174,8 +206,13 @@ impl SharedConnection {
         }
     }
 
-    /// Lets this node connect although it has no peers, and waits for the connection.
-    pub async fn start_by_command(self: Arc<Self>) -> Result<(), String> {
+    /// Waits until a command has taken effect at the remote broker. A start lets this node connect although it has no peers.
+    pub async fn confirm(self: Arc<Self>, change: BridgeChange) -> Result<(), String> {
+        if let Some(connection) = self.connection().filter(|_| !self.is_shared()) {
+            return connection.wait_until_applied(change).await;
+        } else if change != BridgeChange::Start {
+            return Ok(());
+        }
         if self.setup.connections == (Connections::One { waits_for_cluster: true }) && !self.services.node.has_peers() {
             StartMarker::new(&self.services.node).write(String::new()).await;
         }
@@ -184,24 +221,20 @@ impl SharedConnection {
         self.check().await
     }
 
-    fn own_sink(&self) -> Option<Arc<RestoringSink>> {
-        self.own.lock().as_ref().map(|own| own.sink.clone())
-    }
-
     /// Takes a part of a peer's batch, and sends the batch when it is complete.
     pub async fn relay(self: Arc<Self>, part: RelayPart) -> RelayAnswer {
-        let sink = self.own_sink().ok_or(NO_HOLDER)?;
+        let connection = self.connection().ok_or(NO_HOLDER)?;
         let records = self.reassembly.lock().add(part)?;
         if records.is_empty() {
             return Ok(Vec::new());
         }
-        Ok(sink.send(0, &records).await.into_iter().map(Into::into).collect())
+        Ok(connection.send(&records).await?.into_iter().map(Into::into).collect())
     }
 
     async fn send_batch(&self, batch: &[Record]) -> Result<Vec<Outcome>, String> {
-        let peer = if self.own_sink().is_some() { String::new() } else { self.connected_node().await? };
-        if let Some(sink) = self.own_sink() {
-            return Ok(sink.send(0, batch).await);
+        let peer = if self.connection().is_some() { String::new() } else { self.connected_node().await? };
+        if let Some(connection) = self.connection() {
+            return connection.send(batch).await;
         }
         // A peer that only misses a poll may still be sending the batch.
         let mut holder = self.holder.subscribe();
@@ -216,15 +249,15 @@ impl SharedConnection {
     }
 }
 
-impl Sink for SharedConnection {
+impl Sink for ConnectionOwner {
     fn send<'a>(&'a self, _: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
         Box::pin(async { self.send_batch(batch).await.unwrap_or_else(|why| vec![Outcome::Retry(why); batch.len()]) })
     }
 
     fn check(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
-            match self.own_sink() {
-                Some(sink) => sink.check().await,
+            match self.connection() {
+                Some(connection) => connection.sink.check().await,
                 None => self.connected_node().await.map(drop),
             }
         })
@@ -232,8 +265,8 @@ impl Sink for SharedConnection {
 
     fn probe(&self) -> BoxFuture<'_, Result<ProbeResult, String>> {
         Box::pin(async {
-            match self.own_sink() {
-                Some(sink) => sink.probe().await,
+            match self.connection() {
+                Some(connection) => connection.sink.probe().await,
                 // The other node shows an outage by the outcomes of the records.
                 None => Ok(ProbeResult::Answers),
             }

@@ -65,7 +65,7 @@ enum EchoBehaviour {
 struct EchoCounts(HashMap<u64, u32>);
 
 /// The expected echoes of a batch in flight, with the indexes of their messages. Dropping this guard cancels them.
-pub(super) struct InFlightEchoes<'a>(&'a OwnEchoes, Vec<(usize, u64)>);
+pub(crate) struct InFlightEchoes<'a>(&'a OwnEchoes, Vec<(usize, u64)>);
 
 /// The hash of an echo. Its upper 32 bits are a hash of the topic.
 pub(crate) fn own_echo_hash(message: &Message, fingerprint: u64) -> u64 {
@@ -77,7 +77,7 @@ fn topic_hash(echo: u64) -> u32 {
 }
 
 impl OwnEchoes {
-    pub(super) fn register_expected(&self, echoes: impl FnOnce() -> Vec<(usize, u64)>) -> InFlightEchoes<'_> {
+    pub(crate) fn register_expected(&self, echoes: impl FnOnce() -> Vec<(usize, u64)>) -> InFlightEchoes<'_> {
         let rests = matches!(self.state.lock().broker, EchoBehaviour::Silent { rests_until, .. } if Instant::now() < rests_until);
         let mut echoes = if rests { Vec::new() } else { echoes() };
         let mut state = self.state.lock();

@@ -6,10 +6,11 @@ use std::fs;
 use std::path::PathBuf;
 
 use connectors::mqtt::{Client, Options, Status, Subscriptions};
-use node::Node;
 use platform::task::spawn_blocking;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
+
+use crate::source::SourceChannel;
 
 const FORMAT: u32 = 1;
 
@@ -38,10 +39,13 @@ struct Mode {
 }
 
 impl RemoteFilterFile {
-    /// Reads the file of a bridge or resource, and adds the filters of its settings.
-    pub async fn load(node: &Node, name: &str, options: &Options, wanted: &Subscriptions) -> RemoteFilterFile {
-        let file = format!("remote_subscriptions/{:016x}.json", xxh3_64(name.as_bytes()));
-        let path = node.settings().node.data_dir.join(file);
+    /// Reads the file of a bridge or resource, and adds the filters of its settings. A clean session needs no file.
+    ///
+    /// A standby node calls this too, because it may be the active node after the next change of the settings.
+    pub async fn load(channel: &SourceChannel, options: &Options, wanted: &Subscriptions) -> Option<RemoteFilterFile> {
+        (!options.clean_start).then_some(())?;
+        let file = format!("remote_subscriptions/{:016x}.json", xxh3_64(channel.id.as_bytes()));
+        let path = channel.node.settings().node.data_dir.join(file);
         let copy = path.clone();
         let read = spawn_blocking(|| serde_json::from_slice::<SavedFilters>(&fs::read(copy).ok()?).ok());
         let saved = read.await.ok().flatten().filter(|content| content.format == FORMAT).unwrap_or_default();
@@ -58,7 +62,7 @@ impl RemoteFilterFile {
         };
         let mut file = RemoteFilterFile { path, saved };
         file.store(present).await;
-        file
+        Some(file)
     }
 
     /// Makes the client unsubscribe from saved filters that are no longer wanted, and renew those with outdated options. The

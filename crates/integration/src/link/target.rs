@@ -59,7 +59,7 @@ pub fn without_missing_examples(mut tls: BackEndTls) -> BackEndTls {
 }
 
 /// A prefix of topics. It is empty, or ends with a slash.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Mountpoint(String);
 
 impl Mountpoint {

@@ -3,25 +3,22 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use cluster::NodeName;
 use connectors::mqtt::Consumer;
 use futures_util::future::join_all;
-use mqtt::{Message, MessageRef, Version};
-use node::{Node, Publisher};
+use mqtt::{Message, MessageRef};
 use parking_lot::Mutex;
 use serde_json::json;
 
-use super::status::Counters;
+use super::echoes::{EchoListener, EchoQuery};
+use super::mark;
+use super::own_echoes::{OwnEchoes, own_echo_hash};
+use super::target::Mountpoint;
 use super::topics::TopicMap;
 use crate::delivery::BoxFuture;
-use crate::sinks::mqtt::echoes::{EchoListener, EchoQuery};
-use crate::sinks::mqtt::mark;
-use crate::sinks::mqtt::own_echoes::{OwnEchoes, own_echo_hash};
-use crate::sinks::mqtt::target::Mountpoint;
-use crate::source::{filter_publishable, publish_from_source};
+use crate::peers;
+use crate::source::{RemoteMessages, SourceChannel};
 
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(2);
 const PEER_LIMIT: Duration = Duration::from_secs(3);
@@ -29,60 +26,40 @@ const PEER_LIMIT: Duration = Duration::from_secs(3);
 const SKIP_IDLE: Duration = Duration::from_millis(100);
 const SKIP_SILENT: Duration = Duration::from_secs(10);
 
-pub(crate) struct BridgeReceiver {
-    name: String,
-    broker: u64,
-    mountpoint: Mountpoint,
-    topics: TopicMap,
-    outgoing: Mutex<TopicMap>,
-    node: Arc<Node>,
-    publisher: Publisher,
-    counters: Arc<Counters>,
+pub(crate) struct Receiver {
+    pub channel: Arc<SourceChannel>,
+    pub route: Route,
+    /// The topics that a bridge sends.
+    pub outgoing: Mutex<TopicMap>,
     listener: Mutex<EchoListener>,
-    own_echoes: Option<Arc<OwnEchoes>>,
     /// The running peers, each with the earliest time of the next query for echoes (own messages that came back).
     peers: Mutex<BTreeMap<String, Instant>>,
 }
 
-impl BridgeReceiver {
-    pub fn new(
-        name: &str,
-        broker: u64,
-        mountpoint: &Mountpoint,
-        listener: String,
-        node: &Arc<Node>,
-        counters: Arc<Counters>,
-    ) -> BridgeReceiver {
-        BridgeReceiver {
-            name: name.to_owned(),
-            broker,
-            mountpoint: mountpoint.clone(),
-            topics: TopicMap::default(),
+/// The way of the received messages.
+#[derive(Clone, Default)]
+pub(crate) struct Route {
+    /// The name of the bridge, or the id of the resource.
+    pub name: String,
+    /// See [`super::target::Address::key`].
+    pub broker: u64,
+    pub mountpoint: Mountpoint,
+    pub topics: TopicMap,
+    pub own_echoes: Option<Arc<OwnEchoes>>,
+    /// The name of the source and the address of its broker, if only rules get the messages.
+    pub for_rules: Option<(String, String)>,
+}
+
+impl Receiver {
+    pub fn new(channel: &Arc<SourceChannel>, route: Route, listener: String, is_v5: bool) -> Arc<Receiver> {
+        let listener = Mutex::new(EchoListener { name: listener, filters: Vec::new(), reads_properties: is_v5 });
+        Arc::new(Receiver {
+            channel: channel.clone(),
+            route,
             outgoing: Mutex::default(),
-            node: node.clone(),
-            publisher: node.publisher(),
-            counters,
-            listener: Mutex::new(EchoListener { name: listener, filters: Vec::new(), reads_properties: false }),
-            own_echoes: None,
+            listener,
             peers: Mutex::default(),
-        }
-    }
-
-    pub fn with_own_echoes(self, own_echoes: Option<Arc<OwnEchoes>>) -> BridgeReceiver {
-        BridgeReceiver { own_echoes, ..self }
-    }
-
-    pub fn with_version(mut self, version: Version) -> BridgeReceiver {
-        self.listener.get_mut().reads_properties = version.is_v5();
-        self
-    }
-
-    pub(super) fn with_topics(self, topics: TopicMap) -> BridgeReceiver {
-        BridgeReceiver { topics, ..self }
-    }
-
-    pub(super) fn set_outgoing(&self, outgoing: TopicMap) {
-        *self.outgoing.lock() = outgoing;
+        })
     }
 
     /// Sets the filters through which sent messages may come back. Peers use them after the next announcement.
@@ -92,15 +69,15 @@ impl BridgeReceiver {
     }
 
     /// True if a subscription matches this topic of the remote broker.
-    pub(super) fn hears(&self, topic: &str) -> bool {
+    pub fn hears(&self, topic: &str) -> bool {
         self.listener.lock().receiver_name(topic).is_some()
     }
 
     fn build_echo_query(&self, messages: &[Message]) -> EchoQuery {
         let listener = self.listener.lock().clone();
         EchoQuery {
-            broker: self.broker,
-            echoes: messages.iter().map(|message| listener.echo_hash(&message.view(), self.broker)).collect(),
+            broker: self.route.broker,
+            echoes: messages.iter().map(|message| listener.echo_hash(&message.view(), self.route.broker)).collect(),
             listener,
         }
     }
@@ -109,13 +86,10 @@ impl BridgeReceiver {
     pub async fn announce_filters(&self) {
         let claim = self.build_echo_query(&[]);
         claim.answer();
-        let is_needed = !claim.listener.filters.is_empty() && self.node.has_peers();
-        let running = if is_needed { self.node.cluster_status().await.running_nodes } else { Vec::new() };
+        let running =
+            if claim.listener.filters.is_empty() { Vec::new() } else { peers::running(&self.channel.node).await };
         self.peers.lock().retain(|peer, _| running.contains(peer));
-        join_all(
-            running.iter().filter(|peer| **peer != self.node.name()).map(|peer| self.ask_peer_for_echoes(peer, &claim)),
-        )
-        .await;
+        join_all(running.iter().map(|peer| self.ask_peer_for_echoes(peer, &claim))).await;
     }
 
     pub async fn announce_periodically(self: Arc<Self>) {
@@ -125,11 +99,9 @@ impl BridgeReceiver {
         }
     }
 
-    /// Asks a peer which of the received messages it has sent itself (echoes). `admin/src/api/bridges.rs` answers.
+    /// Asks a peer which of the received messages it has sent itself (echoes).
     async fn ask_peer_for_echoes(&self, peer: &str, claim: &EchoQuery) -> Option<Vec<bool>> {
-        let (name, body) = (NodeName::parse(peer).ok()?, json!({"BridgeEchoes": claim}).to_string().into_bytes());
-        let asked = self.node.ask_member(name, body, PEER_LIMIT);
-        let answer: Option<Option<_>> = asked.await.ok()?.ok().and_then(|body| serde_json::from_slice(&body).ok());
+        let answer = peers::ask(&self.channel.node, peer, json!({"BridgeEchoes": claim}), PEER_LIMIT).await.ok();
         let skip = match answer {
             Some(Some(_)) => Duration::ZERO,
             Some(None) => SKIP_IDLE,
@@ -142,7 +114,7 @@ impl BridgeReceiver {
     /// Removes echoes: received messages that this cluster has sent itself. The nodes are asked one after another, so that
     /// one echo matches only one of several identical sent messages.
     /// Returns the removed messages with their positions.
-    pub async fn drop_echoes(&self, messages: &mut Vec<Message>) -> BTreeMap<usize, Message> {
+    async fn drop_echoes(&self, messages: &mut Vec<Message>) -> BTreeMap<usize, Message> {
         let (count, mut echoes) = (messages.len(), BTreeMap::new());
         let mut remove = |messages: &mut Vec<Message>, answer: Option<Vec<bool>>| {
             let Some(answer) = answer.filter(|it| it.contains(&true)) else { return };
@@ -155,7 +127,7 @@ impl BridgeReceiver {
             let all = messages.iter().zip(self.build_echo_query(messages).echoes);
             all.map(|(message, fingerprint)| own.take_if_echo(own_echo_hash(message, fingerprint))).collect()
         };
-        let answer = self.own_echoes.as_ref().map(claim_own);
+        let answer = self.route.own_echoes.as_ref().map(claim_own);
         remove(messages, answer);
         let answer = self.build_echo_query(messages).answer();
         remove(messages, answer);
@@ -173,50 +145,40 @@ impl BridgeReceiver {
     fn keep_round_trip(&self, echo: &MessageRef<'_>) -> Option<Message> {
         let is_kept = |local: &Message| self.outgoing.lock().is_round_trip(echo.topic, local.view().topic);
         let kept = self.add_mountpoint_and_origin(echo).ok().filter(is_kept);
-        self.counters.looped.fetch_add(kept.is_none().into(), Ordering::Relaxed);
+        self.channel.count_skipped(kept.is_none().into());
         kept.map(|local| mark::as_returned(&local.view()))
     }
 
-    /// Counts a dropped message. Logs it only when the total is a power of two.
-    fn count_failed(&self, why: &str) {
-        let total = self.counters.failed.fetch_add(1, Ordering::Relaxed) + 1;
-        if total.is_power_of_two() {
-            tracing::error!(bridge = self.name, why, total, "a bridge drops a message");
-        }
-    }
-
     pub fn add_mountpoint_and_origin(&self, message: &MessageRef<'_>) -> Result<Message, &'static str> {
-        let topic = &match self.topics.map(message.topic) {
+        let topic = &match self.route.topics.map(message.topic) {
             Some((topic, _)) => topic.ok_or("the prefixes make the topic empty or too long")?,
-            None => self.mountpoint.mount(message.topic).ok_or("the mount point makes the topic too long")?,
+            None => self.route.mountpoint.mount(message.topic).ok_or("the mount point makes the topic too long")?,
         };
-        let publisher = mark::marked_publisher(self.broker, &self.name, message.topic);
+        let publisher = mark::marked_publisher(self.route.broker, &self.route.name, message.topic);
         let mut buffer = Vec::new();
         let properties = self.outgoing.lock().request_properties(message, topic, &mut buffer);
         Ok(MessageRef { topic, properties, publisher: publisher.as_bytes(), ..*message }.to_message())
     }
 }
 
-impl Consumer for BridgeReceiver {
+impl Consumer for Receiver {
     fn consume(self: Arc<Self>, mut messages: Vec<Message>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let count = messages.len();
             let echoes = self.drop_echoes(&mut messages).await;
             let mut others = messages.into_iter();
+            let failed = |why: &str| self.channel.count_failed(why.into());
             let local = |at| match echoes.get(&at) {
                 Some(echo) => self.keep_round_trip(&echo.view()),
-                None => {
-                    self.add_mountpoint_and_origin(&others.next()?.view()).map_err(|why| self.count_failed(why)).ok()
+                None => self.add_mountpoint_and_origin(&others.next()?.view()).map_err(failed).ok(),
+            };
+            let messages = &Vec::from_iter((0..count).filter_map(local));
+            match &self.route.for_rules {
+                Some((source_name, server)) => {
+                    self.channel.pass_to_rules(RemoteMessages { source_name, server, messages }).await
                 }
-            };
-            let messages: Vec<_> = (0..count).filter_map(local).collect();
-            let messages = filter_publishable(&self.node, &messages, |why| self.count_failed(&why));
-            let feeds = |tenant: &str| {
-                let (own, prefix) = (format!("bridge.mqtt.{}.", self.name), mqtt::tenant::qualify(tenant, ""));
-                self.node.settings().values.iter().any(|(key, value)| key.starts_with(&own) && value.contains(&prefix))
-            };
-            publish_from_source((&self.node, &self.publisher), &messages, feeds, |why| self.count_failed(&why)).await;
-            self.counters.published.fetch_add(messages.len() as u64, Ordering::Relaxed);
+                None => self.channel.publish(messages).await,
+            }
         })
     }
 }
