@@ -18,14 +18,14 @@ mod tests;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use mqtt::Message;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::Server;
-use driver::{Channels, Driver};
+use driver::{Channels, Driver, Signals};
 pub use driver::{Consumer, Status};
 pub use identifiers::IDENTIFIED_LEVELS_MAX;
 use options::DesiredSubscriptions;
@@ -41,9 +41,7 @@ pub struct Client {
     drains: mpsc::Sender<oneshot::Sender<()>>,
     /// The desired subscriptions; `None` tells the client's task to stop.
     wanted: watch::Sender<Option<DesiredSubscriptions>>,
-    abandons: Arc<AtomicBool>,
-    hurry: Arc<Notify>,
-    connections: Arc<AtomicU64>,
+    signals: Arc<Signals>,
     status: watch::Receiver<Status>,
     /// True until the next attempt to connect has ended, if a message may have ended the last connection. That is no outage.
     is_returning: watch::Receiver<bool>,
@@ -57,30 +55,17 @@ impl Client {
         let (wanted, wishes) = watch::channel(Some(DesiredSubscriptions::default()));
         let (reports, status) = watch::channel(Status::Connecting);
         let (returns, is_returning) = watch::channel(false);
-        let (hurry, abandons) = (Arc::new(Notify::new()), Arc::<AtomicBool>::default());
-        let connections = Arc::<AtomicU64>::default();
+        let signals = Arc::<Signals>::default();
         let channels = Channels {
-            connections: connections.clone(),
             jobs: job_queue,
             drains: drain_queue,
             wanted: wishes,
-            abandons: abandons.clone(),
-            hurry: hurry.clone(),
+            signals: signals.clone(),
             status: reports,
             is_returning: returns,
         };
         let driver = Box::new(Driver::new(server, options, consumer, channels));
-        Client {
-            unstarted: Mutex::new(Some(driver)),
-            jobs,
-            drains,
-            wanted,
-            abandons,
-            hurry,
-            connections,
-            status,
-            is_returning,
-        }
+        Client { unstarted: Mutex::new(Some(driver)), jobs, drains, wanted, signals, status, is_returning }
     }
 
     pub fn status(&self) -> watch::Receiver<Status> {
@@ -89,7 +74,7 @@ impl Client {
 
     /// Returns the number of connections that brokers have accepted so far.
     pub fn connection_count(&self) -> u64 {
-        self.connections.load(Ordering::Relaxed)
+        self.signals.connections.load(Ordering::Relaxed)
     }
 
     /// Replaces the subscriptions. The client subscribes again on each connection, before it sends any message.
@@ -121,7 +106,7 @@ impl Client {
 
     /// Makes an MQTT 5.0 session expire one minute after [`Client::close`], unless another client resumes it.
     pub fn abandon_session(&self) {
-        self.abandons.store(true, Ordering::Relaxed);
+        self.signals.abandons.store(true, Ordering::Relaxed);
     }
 
     /// Starts the client if necessary, waits for its first connection attempt, and returns the current state.
@@ -141,7 +126,7 @@ impl Client {
     pub async fn check_connection(&self) -> Result<(), String> {
         let mut status = self.status();
         if matches!(*status.borrow_and_update(), Status::Down(_)) {
-            self.hurry.notify_one();
+            self.signals.hurry.notify_one();
             let _ = status.changed().await;
         }
         self.wait_connected().await

@@ -5,11 +5,13 @@
 use std::sync::Arc;
 
 use broker::{Event, EventKind, Profile, ReviewResult, Selector, SelectorScope};
-use mqtt::{Epoch, MessageRef, Properties, QoS};
+use mqtt::{Epoch, MessageRef, QoS};
 use node::{MessageReviewStarter, Node, Observer, Publisher};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
+
+use crate::message_fields::plain_message;
 
 /// A larger request is not parsed on the shard's thread, and gets one error for all its commands.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
@@ -63,16 +65,7 @@ impl Observer for ControlTopics {
         if topic.len() > usize::from(u16::MAX) || message.topic.ends_with("/response") {
             return Some(Box::new(|done| done(ReviewResult::Drop)));
         }
-        let answer = MessageRef {
-            topic: &topic,
-            payload: payload.as_bytes(),
-            properties: Properties::NONE,
-            qos: QoS::AtMostOnce,
-            retain: false,
-            created: now,
-            expiry: None,
-            publisher: b"",
-        };
+        let answer = plain_message("", &topic, QoS::AtMostOnce, payload.as_bytes(), now);
         let (answer, ControlTopics { publisher, runtime }) = (answer.to_message(), self.clone());
         Some(Box::new(move |done| {
             publisher.publish_unconfirmed(answer);

@@ -80,17 +80,24 @@ struct Inner {
     buffers: PathBuf,
     set_alarm: SetAlarm,
     node: Option<Arc<Node>>,
-    log: Option<SinkBuffersHandle>,
-    hand_overs: Arc<()>,
+    common: Arc<Common>,
     thread: OnceLock<SinksThread>,
-    /// Whether sending is paused. See [`Delivery::pause`].
-    is_paused: Arc<AtomicBool>,
-    trace: Arc<RecordTrace>,
     /// The queues whose driver tasks are still running.
     queues: Arc<Mutex<Vec<Arc<SharedQueue>>>>,
     peers: Option<Arc<Peers>>,
     /// The gate of each resource, by resource id. A gate keeps a client's events in order across the queues of the resource.
     gates: Mutex<BTreeMap<String, Weak<OrderingGate>>>,
+}
+
+/// What all queues of a node have in common.
+#[derive(Default)]
+struct Common {
+    log: Option<SinkBuffersHandle>,
+    /// Whether sending is paused. See [`Delivery::pause`].
+    is_paused: AtomicBool,
+    /// Has a further reference for each [`HandOver`].
+    hand_overs: Arc<()>,
+    trace: RecordTrace,
 }
 
 impl Delivery {
@@ -109,22 +116,10 @@ impl Delivery {
     }
 
     fn from_parts(buffers: PathBuf, set_alarm: SetAlarm, node: Option<&Arc<Node>>) -> Delivery {
-        let (thread, is_paused, hand_overs, trace, queues, gates) = Default::default();
+        let (thread, queues, gates) = Default::default();
         let (log, peers) = node.map(|node| (node.sink_buffers(), Arc::new(Peers::new(node)))).unzip();
-        let node = node.cloned();
-        Delivery(Arc::new(Inner {
-            buffers,
-            set_alarm,
-            node,
-            log,
-            hand_overs,
-            thread,
-            is_paused,
-            trace,
-            queues,
-            peers,
-            gates,
-        }))
+        let common = Arc::new(Common { log, ..Common::default() });
+        Delivery(Arc::new(Inner { buffers, set_alarm, node: node.cloned(), common, thread, queues, peers, gates }))
     }
 
     /// Returns the gate that keeps each client's events in order across the queues of a resource. See
@@ -147,17 +142,17 @@ impl Delivery {
 
     /// Stops sending records until [`Delivery::resume`], because a starting node may have outdated addresses and passwords.
     pub(crate) fn pause(&self) {
-        self.0.is_paused.store(true, Ordering::Relaxed);
+        self.0.common.is_paused.store(true, Ordering::Relaxed);
     }
 
     pub fn resume(&self) {
-        self.0.is_paused.store(false, Ordering::Relaxed);
+        self.0.common.is_paused.store(false, Ordering::Relaxed);
         self.0.queues.lock().clone().iter().for_each(|queue| queue.change(|_| ()));
     }
 
     /// Makes the queues give the records that only this node has to its peers, unless their sinks take them at once.
     pub fn begin_hand_over(&self) -> HandOver {
-        HandOver(self.0.hand_overs.clone())
+        HandOver(self.0.common.hand_overs.clone())
     }
 
     /// Waits while a hand-over of the earlier records of rules makes progress. Returns false if a durable buffer still has some.
@@ -187,7 +182,7 @@ impl Delivery {
     }
 
     pub fn trace(&self) -> &RecordTrace {
-        &self.0.trace
+        &self.0.common.trace
     }
 
     /// Runs a task on the thread `sinks`.
@@ -216,15 +211,7 @@ impl Delivery {
         {
             return Ok(queue);
         }
-        let shared = Arc::new(SharedQueue::new(
-            name,
-            own_directory,
-            setup.clone(),
-            self.0.log.clone(),
-            self.0.is_paused.clone(),
-            Arc::downgrade(&self.0.hand_overs),
-            self.0.trace.clone(),
-        ));
+        let shared = Arc::new(SharedQueue::new(name, own_directory, setup.clone(), self.0.common.clone()));
         let queue = Queue::attach(&shared, &setup).expect("a new queue is open");
         queues.push(shared.clone());
         let (queues, set_alarm) = (self.0.queues.clone(), self.0.set_alarm.clone());
@@ -261,7 +248,7 @@ impl Delivery {
         is_wanted: impl Fn(&str) -> bool + Send + Sync + 'static,
     ) -> Result<usize, String> {
         let is_wanted: BufferSelector = Arc::new(is_wanted);
-        replicated::apply_buffer_change(self.0.log.as_ref(), || BufferOperation::Delete(is_wanted.clone())).await
+        replicated::apply_buffer_change(self.0.common.log.as_ref(), || BufferOperation::Delete(is_wanted.clone())).await
     }
 
     /// The names and metrics of the open queues. The queue for the SQL failures of a rule is listed only once it is used.

@@ -1,6 +1,6 @@
 //! The QoS, the flags and the properties of a message that an action makes from the result of a rule.
 
-use mqtt::{Properties, Property, QoS};
+use mqtt::{Epoch, MessageRef, Properties, Property, QoS};
 use rules::{Dialect, Escape, Template, Value};
 
 /// The properties that an action can set, beside the user properties.
@@ -119,6 +119,18 @@ impl PropertyList {
 
 fn valid_string(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes).ok().filter(|text| text.len() <= usize::from(u16::MAX) && !text.contains('\0'))
+}
+
+/// A message without properties.
+pub(crate) fn plain_message<'a>(
+    publisher: &'a str,
+    topic: &'a str,
+    qos: QoS,
+    payload: &'a [u8],
+    created: Epoch,
+) -> MessageRef<'a> {
+    let (publisher, properties) = (publisher.as_bytes(), Properties::default());
+    MessageRef { topic, payload, properties, qos, retain: false, created, expiry: None, publisher }
 }
 
 #[cfg(test)]

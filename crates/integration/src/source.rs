@@ -9,8 +9,6 @@ mod running;
 use std::any::Any;
 use std::sync::Arc;
 
-use serde_json::Value;
-
 use crate::delivery::{BoxFuture, KeyOrdering, Outcome, Record, Sink, SinkLimits};
 pub(crate) use channel::{RemoteMessages, SourceRules};
 pub use channel::{SourceChannel, SourceMetrics};
@@ -53,9 +51,5 @@ impl Sink for SourceResource {
 
     fn limits(&self) -> SinkLimits {
         SinkLimits { lanes: 1, batch_max: 1, order: KeyOrdering::ByLane }
-    }
-
-    fn describe(&self, _: &[u8]) -> Value {
-        serde_json::json!({"target": "", "payload": ""})
     }
 }

@@ -62,14 +62,20 @@ impl Status {
     }
 }
 
+/// The state that the client handle and its driver share.
+#[derive(Default)]
+pub(super) struct Signals {
+    pub abandons: AtomicBool,
+    pub hurry: Notify,
+    pub connections: AtomicU64,
+}
+
 /// The driver's ends of the channels to the client handle.
 pub(super) struct Channels {
     pub jobs: mpsc::Receiver<PublishJob>,
     pub drains: mpsc::Receiver<oneshot::Sender<()>>,
     pub wanted: watch::Receiver<Option<DesiredSubscriptions>>,
-    pub abandons: Arc<AtomicBool>,
-    pub hurry: Arc<Notify>,
-    pub connections: Arc<AtomicU64>,
+    pub signals: Arc<Signals>,
     pub status: watch::Sender<Status>,
     pub is_returning: watch::Sender<bool>,
 }
@@ -115,7 +121,7 @@ impl Driver {
     }
 
     pub async fn run(mut self) {
-        let (mut pause, hurry) = (PAUSE_MIN, self.channels.hurry.clone());
+        let (mut pause, signals) = (PAUSE_MIN, self.channels.signals.clone());
         while let Some(greeted) = self
             .run_while_offline(open_and_send_connect(self.servers[self.current].clone(), self.options.clone()))
             .await
@@ -143,7 +149,7 @@ impl Driver {
             pause = if began.elapsed() > PAUSE_MAX { PAUSE_MIN } else { pause * 2 };
             pause_max = if is_suspect { SUSPECT_PAUSE_MAX } else { pause_max };
             pause = pause.min(pause_max).min(self.options.reconnect_max).max(PAUSE_MIN);
-            self.run_while_offline(timeout(pause, hurry.notified())).await;
+            self.run_while_offline(timeout(pause, signals.hurry.notified())).await;
         }
     }
 
@@ -184,7 +190,7 @@ impl Driver {
             self.session.outgoing.forget_session();
             self.session.incoming.forget_session();
         }
-        self.channels.connections.fetch_add(1, Ordering::Relaxed);
+        self.channels.signals.connections.fetch_add(1, Ordering::Relaxed);
         self.session.on_connected(&self.options, &connack, self.now());
         self.session.subscribe(&self.channels.wanted.borrow_and_update().clone().ok_or("this node has disconnected")?);
         input.drain(..length);
@@ -235,7 +241,7 @@ impl Driver {
         }
         let mut last = std::mem::take(&mut self.session.out);
         let mut list = Vec::new();
-        if self.options.version.is_v5() && self.channels.abandons.load(Ordering::Relaxed) {
+        if self.options.version.is_v5() && self.channels.signals.abandons.load(Ordering::Relaxed) {
             Property::SessionExpiry(ABANDONED_EXPIRY_SECS).write(&mut list);
         }
         // A DISCONNECT would discard the will.

@@ -41,7 +41,7 @@ impl BridgeConnection {
         let (node, options, is_v5) = (&services.node, setup.options.clone(), setup.options.version.is_v5());
         let listener = format!("{}/{}", node.name(), setup.name);
         let may_echo = !is_v5 && !options.bridge_mode;
-        let own_echoes = (may_echo && !setup.has_late_echoes).then(Arc::<OwnEchoes>::default);
+        let own_echoes = (may_echo && !setup.settings.has_late_echoes).then(Arc::<OwnEchoes>::default);
         let route = Route {
             name: setup.name.clone(),
             broker: setup.broker,
@@ -64,7 +64,7 @@ impl BridgeConnection {
         let local_state = LocalState::new(&setup, node);
         own_echoes.into_iter().for_each(|own| link.spawn(own.expire_missing_echoes(link.client.clone())));
         local_state.iter().for_each(|state| link.spawn(state.clone().follow(link.client.clone())));
-        if setup.syncs_retained || setup.options.bridge.will.is_some() {
+        if setup.settings.syncs_retained || setup.options.bridge.will.is_some() {
             link.spawn(greet_each_connection(setup.clone(), node.clone(), sink.clone()));
         }
         let restorer = (!setup.options.bridge.clears_retain).then(Restorer::default);

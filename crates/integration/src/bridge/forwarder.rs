@@ -122,7 +122,7 @@ impl Forwarder {
             builder: RecordBuilder::new(setup),
             filters: setup.forwards.clone(),
             observes: !setup.hears_peers && (queue.is_durable() || setup.connections != Connections::EachNode),
-            offline_qos_min: setup.offline_qos_min,
+            offline_qos_min: setup.settings.offline_qos_min,
             is_down,
             queue,
             counters,

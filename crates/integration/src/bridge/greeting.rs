@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker::retained::RetainedSearch;
 use connectors::mqtt::{Client, Status};
 use mqtt::topic::{ParsedFilter, matches};
-use mqtt::{Message, MessageRef, Properties, QoS};
+use mqtt::{Message, MessageRef, QoS};
 use node::{Node, Publisher};
 use parking_lot::Mutex;
 use platform::Clock;
@@ -14,6 +14,7 @@ use super::forwarder::{RecordBuilder, to_record};
 use super::setup::{BridgeSetup, DOWN, UP};
 use crate::delivery::{Outcome, Record, Sink};
 use crate::link::mark;
+use crate::message_fields::plain_message;
 use crate::sinks::mqtt::MqttSink;
 
 /// Maximum number of retained messages in one batch, and of topics that are examined under one lock.
@@ -58,16 +59,7 @@ impl LocalState {
 }
 
 fn state_message<'a>(topic: &'a str, payload: &'a [u8]) -> MessageRef<'a> {
-    MessageRef {
-        topic,
-        payload,
-        properties: Properties::NONE,
-        qos: QoS::AtLeastOnce,
-        retain: true,
-        created: Clock::epoch(),
-        expiry: None,
-        publisher: b"",
-    }
+    MessageRef { retain: true, ..plain_message("", topic, QoS::AtLeastOnce, payload, Clock::epoch()) }
 }
 
 /// Sends the state and the retained messages once on each connection. They pass by the queue, so that a connection that
@@ -82,7 +74,7 @@ pub(super) async fn greet_each_connection(setup: BridgeSetup, node: Arc<Node>, s
         if let Some((topic, _)) = &setup.options.bridge.will {
             send(&sink, &setup.name, &[to_record(&state_message(topic, UP), 0, Clock::epoch())]).await;
         }
-        if setup.syncs_retained {
+        if setup.settings.syncs_retained {
             send_retained(&setup, &node, &sink).await;
         }
     }

@@ -55,7 +55,7 @@ impl Bridge {
         {
             return;
         }
-        let starts = setup.starts_itself || self.owner.is_some();
+        let starts = setup.settings.starts_itself || self.owner.is_some();
         self.stop().await;
         let hears_peers = self.setup.hears_peers && setup.covers_peers;
         (self.setup, self.is_configured) = (setup, true);

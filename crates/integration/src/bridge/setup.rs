@@ -29,8 +29,6 @@ pub struct BridgeSetup {
     pub(super) broker: u64,
     pub(super) server: Server,
     pub(super) options: Options,
-    pub(super) starts_itself: bool,
-    pub(super) has_late_echoes: bool,
     pub(super) forwards: Vec<String>,
     pub(super) forward_mountpoint: Mountpoint,
     pub(super) subscriptions: Subscriptions,
@@ -41,13 +39,11 @@ pub struct BridgeSetup {
     /// Whether the bridge forwards for the nodes that lack it. `hears_peers` is true while there are such nodes.
     pub(super) covers_peers: bool,
     pub(super) hears_peers: bool,
-    pub(super) syncs_retained: bool,
     pub(super) state_topic: Option<String>,
-    /// Outgoing messages with a lower QoS are dropped while the remote broker is away.
-    pub(super) offline_qos_min: u8,
     pub(super) queue: QueueOptions,
     /// The settings and the versions of the TLS files from which all this was made.
-    origin: (config::Bridge, FileVersions),
+    pub(super) settings: config::Bridge,
+    tls_files: FileVersions,
 }
 
 /// The nodes that connect to the remote broker.
@@ -61,7 +57,7 @@ impl BridgeSetup {
     pub(super) fn new(bridge: &config::Bridge, node: &str) -> Result<BridgeSetup, String> {
         let address = Address::parse(&bridge.address)?;
         let files = bridge.tls.iter().flat_map(|tls| [&tls.cacertfile, &tls.certfile, &tls.keyfile]).flatten();
-        let origin = (bridge.clone(), FileVersions::from_paths(&files.cloned().collect::<Vec<_>>()));
+        let tls_files = FileVersions::from_paths(&files.cloned().collect::<Vec<_>>());
         let mut server = address.server_settings(None, bridge.retry_interval)?;
         match bridge.tls.clone().map(without_missing_examples) {
             Some(tls) => server = server.with_tls(&tls, &bridge.tls_options)?,
@@ -109,8 +105,6 @@ impl BridgeSetup {
             broker: address.key(),
             server,
             options,
-            starts_itself: bridge.starts_itself,
-            has_late_echoes: bridge.has_late_echoes,
             forwards: Vec::new(),
             forward_mountpoint: Mountpoint::new(&bridge.forward_mountpoint, node)?,
             subscriptions: Subscriptions::new(),
@@ -120,11 +114,10 @@ impl BridgeSetup {
             connections,
             covers_peers: bridge.is_at_least_once && !bridge.names_delivery && bridge.has_one_connection != Some(true),
             hears_peers: false,
-            syncs_retained: bridge.syncs_retained,
             state_topic,
-            offline_qos_min: bridge.offline_qos_min,
             queue: queue_options(bridge),
-            origin,
+            settings: bridge.clone(),
+            tls_files,
         };
         bridge.forwards.iter().try_for_each(|filter| setup.add_forward(filter))?;
         bridge.subscriptions.iter().try_for_each(|(filter, qos)| setup.add_subscription(filter, *qos))?;
@@ -136,7 +129,7 @@ impl BridgeSetup {
     /// Returns the settings for a connection. A default client id lasts as long as the cluster, and so does its session.
     pub(super) fn in_cluster(&self, cluster: ClusterId, node: &str) -> BridgeSetup {
         let (mut setup, node) = (self.clone(), if self.connections == Connections::EachNode { node } else { "" });
-        if self.origin.0.client_id.is_empty() {
+        if self.settings.client_id.is_empty() {
             let hash = xxh3_64(format!("{} {} {node}", cluster.id, self.name).as_bytes());
             setup.options.client_id = format!("bridge_{:012x}", hash >> 16);
         }
@@ -154,7 +147,7 @@ impl BridgeSetup {
 
     /// True if both come from the same settings and TLS files. Commands may have changed their topics since.
     pub(super) fn has_same_origin(&self, other: &BridgeSetup) -> bool {
-        self.origin == other.origin
+        self.settings == other.settings && self.tls_files == other.tls_files
     }
 
     pub(super) fn add_forward(&mut self, filter: &str) -> Result<(), String> {
@@ -174,7 +167,7 @@ impl BridgeSetup {
             no_local: !matches!(parse_filter(filter)?, ParsedFilter::Shared { .. }),
             retain_as_published: self.options.bridge_mode,
             // Usually requested only once: on a reconnect, old retained messages would replace newer, still queued ones.
-            retain_handling: if self.syncs_retained { RetainHandling::Always } else { RetainHandling::IfNew },
+            retain_handling: if self.settings.syncs_retained { RetainHandling::Always } else { RetainHandling::IfNew },
         };
         self.subscriptions.insert(filter.to_owned(), options);
         Ok(())
@@ -184,8 +177,7 @@ impl BridgeSetup {
     pub(super) fn warn_of_old_queue(&self) {
         let entries = |dir: &Path| dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
         let mut files = self
-            .origin
-            .0
+            .settings
             .queue_dir
             .as_deref()
             .into_iter()

@@ -62,7 +62,7 @@ impl Delivery {
 
     fn raft_log(&self) -> Option<(&SinkBuffersHandle, SessionGroups)> {
         let node = self.0.node.as_ref().filter(|node| node.has_raft_log())?;
-        Some((self.0.log.as_ref()?, SessionGroups::all(node.is_divided())))
+        Some((self.0.common.log.as_ref()?, SessionGroups::all(node.is_divided())))
     }
 
     async fn own(&self, name: &str, deadline: Instant) -> Option<Backlog> {

@@ -8,7 +8,6 @@ use mqtt::Epoch;
 use node::Node;
 use parking_lot::Mutex;
 use pipeline::{KeyOrdering, Outcome, Record, SinkLimits, format};
-use serde_json::Value;
 
 use super::relay;
 use super::sink::Sink;
@@ -57,10 +56,6 @@ impl Sink for PeerSink {
 
     fn limits(&self) -> SinkLimits {
         SinkLimits { lanes: 1, batch_max: relay::RECORDS_MAX, order: KeyOrdering::ByLane }
-    }
-
-    fn describe(&self, _: &[u8]) -> Value {
-        Value::Null
     }
 }
 

@@ -1,21 +1,20 @@
 //! The handle of a queue, and the state that it shares with the driver.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use broker::replica::{Buffer, DeadLetterQuery, RecordTrigger, Records};
 use broker::{BackpressureLookup, DropReason};
 use mqtt::{Epoch, QoS};
-use node::{AckHold, SinkBuffersHandle};
+use node::AckHold;
 use parking_lot::Mutex;
 use pipeline::{BUFFER_FULL, DeadLetter, Outcome, Pipeline, Record, StampReader, Stats, format};
 use platform::Clock;
 use tokio::sync::{Notify, oneshot, watch};
 
 use super::gate::{OrderingGate, stamp_of};
-use super::hand_over;
 use super::holds::Hold;
 use super::inbox::Inbox;
 use super::letters::StoredLetters;
@@ -23,6 +22,7 @@ use super::metrics::{QueueMetrics, age_ms};
 use super::options::{QueueOptions, QueueSetup, Storage, UNWRITTEN_BYTES_MAX};
 use super::relay::{Reassembly, RelayAnswer, RelayPart};
 use super::replicated::ReplicatedState;
+use super::{Common, hand_over};
 
 pub(super) const CLOSED: &str = "the buffer was closed";
 /// Time for a closed queue to send its last records and to remove its files.
@@ -140,7 +140,7 @@ impl Queue {
 
     /// True while a message trace wants to know what becomes of records.
     pub fn is_traced(&self) -> bool {
-        self.0.shared.trace.is_on()
+        self.0.shared.common.trace.is_on()
     }
 
     /// Returns false if the queue currently applies no back-pressure to any order key.
@@ -344,13 +344,10 @@ pub(super) struct SharedQueue {
     resending: tokio::sync::Mutex<()>,
     pub wake: Notify,
     pub has_ended: watch::Sender<bool>,
-    is_paused: Arc<AtomicBool>,
+    pub common: Arc<Common>,
     /// True while the storage of this node has no room. Only [`Storage::Synced`] holds publishers back for that.
     pub is_full: AtomicBool,
-    /// Has a further strong reference for each [`super::HandOver`].
-    hand_overs: Weak<()>,
     taken_over: Mutex<Reassembly>,
-    pub trace: Arc<super::RecordTrace>,
     not_utf8: AtomicU64,
 }
 
@@ -383,15 +380,7 @@ pub(super) enum Phase {
 }
 
 impl SharedQueue {
-    pub fn new(
-        name: &str,
-        own_directory: PathBuf,
-        setup: Arc<QueueSetup>,
-        log: Option<SinkBuffersHandle>,
-        is_paused: Arc<AtomicBool>,
-        hand_overs: Weak<()>,
-        trace: Arc<super::RecordTrace>,
-    ) -> SharedQueue {
+    pub fn new(name: &str, own_directory: PathBuf, setup: Arc<QueueSetup>, common: Arc<Common>) -> SharedQueue {
         let seed = u64::from_ne_bytes(platform::random::bytes());
         let machine = || Pipeline::new(setup.pipeline_options(), setup.limits(), seed);
         let state = QueueState {
@@ -413,15 +402,13 @@ impl SharedQueue {
             own_directory,
             state: Mutex::new(state),
             inbox: Mutex::new(Inbox { bytes_max: setup.inbox_max(0), ..Inbox::default() }),
-            replicated: ReplicatedState::new(name, log, machine()),
+            replicated: ReplicatedState::new(name, common.log.clone(), machine()),
             setup: Mutex::new(setup),
             wake: Notify::new(),
             has_ended: watch::Sender::new(false),
-            is_paused,
+            common,
             is_full: AtomicBool::new(false),
-            hand_overs,
             taken_over: Mutex::default(),
-            trace,
             not_utf8: AtomicU64::new(0),
         }
     }
@@ -487,7 +474,7 @@ impl SharedQueue {
     }
 
     pub fn is_handing_over(&self) -> bool {
-        self.hand_overs.strong_count() > 1 && self.setup().options.storage != Storage::Transient
+        Arc::strong_count(&self.common.hand_overs) > 1 && self.setup().options.storage != Storage::Transient
     }
 
     /// The creation time of the oldest record outside the Raft log. Records that were not read from disk count as very old.
@@ -519,7 +506,7 @@ impl SharedQueue {
     }
 
     pub fn is_paused(&self) -> bool {
-        self.is_paused.load(Ordering::Relaxed)
+        self.common.is_paused.load(Ordering::Relaxed)
     }
 
     pub fn is_closed(&self) -> bool {

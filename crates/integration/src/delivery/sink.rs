@@ -34,6 +34,8 @@ pub trait Sink: Any + Send + Sync {
     fn limits(&self) -> SinkLimits;
 
     /// Describes the data of a record in readable form, without secrets: `{"target": TEXT, "payload": TEXT}`. A `warning`
-    /// says why a correction of the action does not reach this record.
-    fn describe(&self, data: &[u8]) -> serde_json::Value;
+    /// says why a correction of the action does not reach this record. Both texts are empty if the sink cannot read records.
+    fn describe(&self, _data: &[u8]) -> serde_json::Value {
+        serde_json::json!({"target": "", "payload": ""})
+    }
 }

@@ -56,11 +56,11 @@ impl SharedQueue {
         keeps_failed: bool,
         work: impl FnOnce(&mut S) -> T,
     ) -> T {
-        pipeline(state).fates = self.trace.is_on().then(Vec::new);
+        pipeline(state).fates = self.common.trace.is_on().then(Vec::new);
         let result = work(state);
         let Some(fates) = pipeline(state).fates.take().filter(|fates| !fates.is_empty()) else { return result };
         let title = self.setup().options.subject.as_ref().map_or_else(|| self.name.clone(), |it| it.title.clone());
-        let (mut steps, at) = (self.trace.steps.lock(), SystemTime::now());
+        let (mut steps, at) = (self.common.trace.steps.lock(), SystemTime::now());
         for (fingerprint, fate, cause) in fates {
             let cause = &cause[..cause.floor_char_boundary(CAUSE_BYTES_MAX)];
             let (word, text) = match fate {

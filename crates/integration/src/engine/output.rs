@@ -158,7 +158,7 @@ impl ActionOutput {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::republish::plain_message;
+    use crate::message_fields::plain_message;
 
     #[test]
     fn each_chain_that_branches_ends() {

@@ -11,13 +11,13 @@ use serde::Serialize;
 use serde_json::{Map, json};
 
 use super::action::CompiledAction;
-use super::republish::plain_message;
 use super::resource::UnavailableSink;
 use super::run::ActionInput;
 use crate::component::ResultOrigin;
 use crate::definition::{Action, OnActionFailed, Resource, Rule};
 use crate::delivery::Sink;
 use crate::environment::Environment;
+use crate::message_fields::plain_message;
 use crate::record_id::RecordId;
 
 /// Limits of a preview: the number of `FOREACH` results, the number of actions and fallbacks, and the bytes of each text.

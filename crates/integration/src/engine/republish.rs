@@ -1,11 +1,13 @@
 //! The action `republish`.
 
-use mqtt::{Epoch, Message, MessageRef, Properties, Property, QoS};
+use mqtt::{Message, MessageRef, Property, QoS};
 use rules::{Escape, Template, Value};
 
 use super::run::ActionInput;
 use crate::form::Params;
-use crate::message_fields::{ConstantOrTemplate, PROPERTY_NAMES, PropertyList, parse_flag, parse_qos, parse_retain};
+use crate::message_fields::{
+    ConstantOrTemplate, PROPERTY_NAMES, PropertyList, parse_flag, parse_qos, parse_retain, plain_message,
+};
 
 /// Maximum length of a chain of messages in which each message is republished from the previous message.
 pub(super) const DEPTH_MAX: u8 = 8;
@@ -140,16 +142,4 @@ fn loop_detection_suffix(id: &str, run: &ActionInput<'_>) -> Result<[u8; 3], Str
     } else {
         Ok([0, if was_indirect || run.is_indirect { b'i' } else { b'r' }, b'1' + depth])
     }
-}
-
-/// A message without properties.
-pub(super) fn plain_message<'a>(
-    publisher: &'a str,
-    topic: &'a str,
-    qos: QoS,
-    payload: &'a [u8],
-    created: Epoch,
-) -> MessageRef<'a> {
-    let (publisher, properties) = (publisher.as_bytes(), Properties::default());
-    MessageRef { topic, payload, properties, qos, retain: false, created, expiry: None, publisher }
 }

@@ -165,8 +165,4 @@ impl Sink for UnavailableSink {
     fn limits(&self) -> SinkLimits {
         SinkLimits { lanes: 1, batch_max: 1, order: KeyOrdering::ByLane }
     }
-
-    fn describe(&self, _: &[u8]) -> serde_json::Value {
-        json!({"target": "", "payload": ""})
-    }
 }

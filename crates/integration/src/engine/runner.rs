@@ -11,12 +11,13 @@ use rules::{Dialect, EventType, Input};
 use super::action::CompiledAction;
 use super::host::{EventHost, RuleStores};
 use super::output::ActionOutput;
-use super::republish::{is_direct, plain_message};
+use super::republish::is_direct;
 use super::rule::Trigger;
 use super::rule_set::{RuleSet, stamp_timing};
 use super::run::ActionInput;
 use crate::component::ResultOrigin;
 use crate::events::{self, EventColumns, EventState};
+use crate::message_fields::plain_message;
 
 /// The publisher name of the messages that `rule_engine.events` publishes.
 const EVENTS_PUBLISHER: &str = "emqx_events";

@@ -2,7 +2,7 @@
 //! The sending node records a hash of the message. The receiving bridge asks the nodes for that hash, and drops the message
 //! if one has it (ADR 0041). `own_echoes.rs` handles the echoes that return on the connection that sent them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::mark;
+use super::own_echoes::EchoCounts;
 
 /// A sent message is expected back (as an echo) for one to two periods. A bridge without a query for a period is forgotten.
 const PERIOD: Duration = Duration::from_secs(15);
@@ -89,7 +90,7 @@ struct State {
     broker: u64,
     listeners: BTreeMap<String, (EchoListener, Instant)>,
     /// The number of expected echoes for each message hash, in the previous and the current expiry `PERIOD`.
-    periods: [HashMap<u64, u32>; 2],
+    periods: [EchoCounts; 2],
     period_began: Instant,
 }
 
@@ -128,7 +129,7 @@ impl ExpectedEchoes {
                 *message = mark::with_echo_property(&view, state.broker);
             }
         }
-        expected.iter().for_each(|(_, echo)| *state.periods[1].entry(*echo).or_default() += 1);
+        expected.iter().for_each(|(_, echo)| *state.periods[1].0.entry(*echo).or_default() += 1);
         expected
     }
 
@@ -158,18 +159,14 @@ impl State {
         let age = now - self.period_began;
         if age >= 2 * PERIOD {
             (self.periods, self.period_began) = (Default::default(), now);
-        } else if age >= PERIOD || self.periods[1].len() >= PERIOD_ECHOES_MAX {
+        } else if age >= PERIOD || self.periods[1].0.len() >= PERIOD_ECHOES_MAX {
             self.periods[0] = std::mem::take(&mut self.periods[1]);
             self.period_began += age.min(PERIOD);
         }
     }
 
     fn take_expected_echo(&mut self, echo: u64) -> bool {
-        self.periods.iter_mut().any(|period| {
-            let copies = period.remove(&echo).unwrap_or(0);
-            period.extend((copies > 1).then(|| (echo, copies - 1)));
-            copies > 0
-        })
+        self.periods.iter_mut().any(|period| period.take(echo))
     }
 }
 

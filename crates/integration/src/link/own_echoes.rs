@@ -62,7 +62,7 @@ enum EchoBehaviour {
 
 /// A multiset of message hashes: the number of expected copies of each.
 #[derive(Default)]
-struct EchoCounts(HashMap<u64, u32>);
+pub(super) struct EchoCounts(pub HashMap<u64, u32>);
 
 /// The expected echoes of a batch in flight, with the indexes of their messages. Dropping this guard cancels them.
 pub(crate) struct InFlightEchoes<'a>(&'a OwnEchoes, Vec<(usize, u64)>);
@@ -186,7 +186,7 @@ impl EchoCounts {
         }
     }
 
-    fn take(&mut self, echo: u64) -> bool {
+    pub fn take(&mut self, echo: u64) -> bool {
         let copies = self.0.remove(&echo).unwrap_or(0);
         self.0.extend((copies > 1).then(|| (echo, copies - 1)));
         copies > 0
