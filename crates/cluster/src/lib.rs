@@ -38,3 +38,4 @@ pub use machine::{
 pub use maps::{Origin, Stamp};
 pub use name::{NAME_BYTES_MAX, NameError, NodeName, PORT_BASE, port_of};
 pub use now::{Now, earlier};
+pub use wire::ByteReader;

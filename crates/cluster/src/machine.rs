@@ -475,7 +475,9 @@ impl Machine {
     /// Announces to the peers that the process is about to stop. Later inputs are ignored.
     pub fn stop(&mut self, now: Now, fx: &mut dyn Effects) {
         self.now = now;
-        self.send_to_members(frame::STOPPING, &[]);
+        for peer in self.peers.values_mut().filter(|peer| peer.running) {
+            let _ = peer.lane.push(frame::STOPPING, &[]);
+        }
         // Persist the state, because the cluster's running time has grown.
         self.persist_due = true;
         self.finish_input(fx);
@@ -594,15 +596,6 @@ impl Machine {
         let peer = self.peers.get_mut(&to).ok_or(Cause::NodeDown)?;
         self.flush_due = true;
         peer.lane.push(kind, body).map_err(|_| Cause::NoCapacity)
-    }
-
-    /// Sends a frame to each running member.
-    fn send_to_members(&mut self, kind: u8, body: &[u8]) {
-        let running: Vec<_> = self.peers.iter().filter(|(_, peer)| peer.running).map(|(id, _)| *id).collect();
-        for id in running {
-            // A full lane drops the frame: it is repeated, or anti-entropy repairs the loss.
-            let _ = self.send(id, kind, body);
-        }
     }
 
     /// Whether that peer is a member of this cluster, and itself reports this cluster as its own.

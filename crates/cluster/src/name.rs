@@ -74,16 +74,16 @@ impl NodeName {
         self.host() == "localhost" || self.host().parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
     }
 
-    /// The port that this node listens on if epmd is not used.
-    pub fn port(&self) -> u16 {
-        port_of(&self.0)
-    }
-
     /// The name as EMQX prints it: in single quotes unless it is a bare Erlang atom.
     pub fn quoted(&self) -> String {
         let bare = self.0.starts_with(|c: char| c.is_ascii_lowercase())
             && self.0.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'@');
         if bare { self.0.to_string() } else { format!("'{}'", self.0) }
+    }
+
+    /// Reads a name from a field of a message.
+    pub(crate) fn decode(content: &[u8]) -> Option<Self> {
+        Self::parse(str::from_utf8(content).ok()?).ok()
     }
 }
 

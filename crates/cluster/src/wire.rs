@@ -38,34 +38,53 @@ pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// Reads the fields, varints and byte strings of control messages. Malformed input yields `None`.
+/// Reads big-endian numbers, byte strings and fields. Malformed input yields `None`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Reader<'a>(pub &'a [u8]);
+pub struct ByteReader<'a>(pub &'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> ByteReader<'a> {
+    #[inline]
     pub fn take(&mut self, length: usize) -> Option<&'a [u8]> {
         let (head, tail) = self.0.split_at_checked(length)?;
         self.0 = tail;
         Some(head)
     }
 
+    #[inline]
     pub fn byte(&mut self) -> Option<u8> {
         self.take(1).map(|b| b[0])
     }
 
+    #[inline]
     pub fn u16(&mut self) -> Option<u16> {
         Some(u16::from_be_bytes(self.take(2)?.try_into().ok()?))
     }
 
+    #[inline]
     pub fn u32(&mut self) -> Option<u32> {
         Some(u32::from_be_bytes(self.take(4)?.try_into().ok()?))
     }
 
+    #[inline]
     pub fn u64(&mut self) -> Option<u64> {
         Some(u64::from_be_bytes(self.take(8)?.try_into().ok()?))
     }
 
-    pub fn varint(&mut self) -> Option<u64> {
+    /// Reads bytes with a four-byte length in front.
+    #[inline]
+    pub fn bytes(&mut self) -> Option<&'a [u8]> {
+        let length = self.u32()?;
+        self.take(length as usize)
+    }
+
+    /// Reads a text with a two-byte length in front.
+    #[inline]
+    pub fn text(&mut self) -> Option<&'a str> {
+        let length = self.u16()?;
+        str::from_utf8(self.take(length.into())?).ok()
+    }
+
+    fn varint(&mut self) -> Option<u64> {
         let mut value = 0u64;
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;
@@ -77,7 +96,8 @@ impl<'a> Reader<'a> {
         None
     }
 
-    pub fn bytes(&mut self) -> Option<&'a [u8]> {
+    /// Reads the bytes that [`put_bytes`] has written.
+    pub(crate) fn varint_bytes(&mut self) -> Option<&'a [u8]> {
         let length = usize::try_from(self.varint()?).ok()?;
         self.take(length)
     }
@@ -87,11 +107,15 @@ impl<'a> Reader<'a> {
     }
 
     /// The next field; `None` at the end and at a truncated field.
-    pub fn field(&mut self) -> Option<(u8, &'a [u8])> {
-        let number = self.byte()?;
-        let length = usize::try_from(self.u32()?).ok()?;
-        Some((number, self.take(length)?))
+    pub(crate) fn field(&mut self) -> Option<(u8, &'a [u8])> {
+        Some((self.byte()?, self.bytes()?))
     }
+}
+
+/// The fields of a message, up to its end or to a truncated field.
+pub(crate) fn fields(message: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
+    let mut reader = ByteReader(message);
+    std::iter::from_fn(move || reader.field())
 }
 
 /// The content of a field as a u64.
@@ -109,16 +133,16 @@ mod tests {
         put(&mut out, 1, b"abc");
         put_u64(&mut out, 2, 7);
         put_with(&mut out, 3, |out| put_bytes(out, &[5; 300]));
-        let mut reader = Reader(&out);
+        let mut reader = ByteReader(&out);
         assert_eq!(reader.field(), Some((1, b"abc".as_slice())));
         assert_eq!(reader.field().and_then(|(_, c)| as_u64(c)), Some(7));
         let (number, content) = reader.field().expect("a field");
-        assert_eq!((number, Reader(content).bytes()), (3, Some([5u8; 300].as_slice())));
+        assert_eq!((number, ByteReader(content).varint_bytes()), (3, Some([5u8; 300].as_slice())));
         assert!(reader.is_empty());
         for cut in 1..out.len() {
-            let mut reader = Reader(&out[..cut]);
+            let mut reader = ByteReader(&out[..cut]);
             while reader.field().is_some() {}
         }
-        assert_eq!(Reader(&[0xFF; 12]).varint(), None);
+        assert_eq!(ByteReader(&[0xFF; 12]).varint(), None);
     }
 }

@@ -10,7 +10,6 @@ mod tests;
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,8 +56,6 @@ pub struct LocalNode {
     pub ipv6: bool,
     /// True if links use the certificates of an operator (`cluster.proto_dist = inet_tls`).
     pub tls: bool,
-    /// Supported versions of the protocol between nodes.
-    pub protocol: RangeInclusive<u16>,
     /// Expiry of this node's certificate, in milliseconds since 1970. `None` without TLS.
     pub certificate_until_ms: Option<u64>,
 }
@@ -66,7 +63,6 @@ pub struct LocalNode {
 /// The answer of a node after the handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerInfo {
-    pub name: String,
     pub version: String,
     /// The node's clock in the middle of the exchange, in milliseconds since 1970.
     pub clock_ms: u64,
@@ -89,8 +85,8 @@ pub enum ProbeError {
     OnlyWeUseTls,
     /// A certificate was rejected. The string says which side rejected it, and why.
     Certificate(String),
-    /// No version in common. The range has the other node's versions, or is 0 to 0 if they are unknown.
-    Version(RangeInclusive<u16>),
+    /// The two nodes have no version of the protocol in common.
+    Version,
     /// The cookies differ.
     Cookie,
     /// The node does not admit this one, which lacks the secret of its cluster.
@@ -298,7 +294,7 @@ fn report_handshake(own: &LocalNode, target: &str, answer: &Result<PeerInfo, Pro
         Err(ProbeError::Silent | ProbeError::NotANode(_)) => 0,
         Err(ProbeError::OnlyPeerUsesTls | ProbeError::OnlyWeUseTls) => 1,
         Err(ProbeError::Certificate(_)) => 2,
-        Err(ProbeError::Version(_)) => 3,
+        Err(ProbeError::Version) => 3,
         Err(ProbeError::Cookie | ProbeError::NotInvited) => 4,
         Err(ProbeError::Name(_)) => 5,
     };
@@ -348,7 +344,6 @@ fn report_handshake(own: &LocalNode, target: &str, answer: &Result<PeerInfo, Pro
 
 /// Returns the finding and the advice for a failed handshake.
 fn explain_probe_error(own: &LocalNode, target: &str, error: &ProbeError) -> (String, String) {
-    let ours = format!("{} to {}", own.protocol.start(), own.protocol.end());
     match error {
         ProbeError::Silent => (
             "the port is open, but nothing answers".into(),
@@ -371,13 +366,9 @@ fn explain_probe_error(own: &LocalNode, target: &str, error: &ProbeError) -> (St
             "the certificates in node.ssl_dist_optfile must be signed by an authority that the other side has in its cacertfile"
                 .into(),
         ),
-        ProbeError::Version(theirs) if *theirs.end() == 0 => (
-            format!("it speaks no version of the protocol that this node, which speaks {ours}, knows"),
+        ProbeError::Version => (
+            "it speaks no version of the protocol that this node knows".into(),
             format!("it may run a release before 0.6. {}", crate::control::UPGRADE_ADVICE),
-        ),
-        ProbeError::Version(theirs) => (
-            format!("it speaks versions {} to {} of the protocol, this node {ours}", theirs.start(), theirs.end()),
-            "upgrade the older one; neighbouring versions understand one another".into(),
         ),
         ProbeError::Cookie => (
             "the cookies differ".into(),

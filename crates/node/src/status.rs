@@ -112,7 +112,6 @@ pub struct StoredSessions {
     /// The longest wait, in milliseconds.
     pub waiting_ms: u64,
     /// Its copy of the sessions on a quorum of disks, if the cluster has those.
-    #[serde(default)]
     pub replica: Option<ReplicaStatus>,
 }
 
@@ -126,13 +125,10 @@ pub struct ReplicaStatus {
     pub leader: Option<String>,
     pub voters: Vec<String>,
     /// Voters that answer, whose disks work, and that are at most a second behind.
-    #[serde(default)]
     pub copies: Vec<String>,
     /// `mqtt.session_replicas`, or the number of members if that is less.
-    #[serde(default)]
     pub copies_wanted: u64,
     /// Persistent sessions of this node wait for a leader or for a copy.
-    #[serde(default)]
     pub is_waiting: bool,
     /// Nodes that do not answer.
     pub unheard: Vec<String>,
@@ -153,35 +149,23 @@ pub struct ReplicaStatus {
     /// Messages that the full queues of absent clients have dropped while this process was the leader.
     pub dropped: u64,
     /// Size of the queued messages. A message counts for each queue that has it.
-    #[serde(default)]
     pub queued_bytes: u64,
     /// Up to ten queues with most bytes, the largest first. With many sessions the list is some seconds old.
-    #[serde(default)]
     pub largest_queues: Vec<QueueStatus>,
     /// The queue with the oldest message.
-    #[serde(default)]
     pub oldest_queue: Option<QueueStatus>,
     /// Queues that have reached 75 % of `max_mqueue_bytes`, or refuse publishers.
-    #[serde(default)]
     pub queues_high: u64,
     /// Free space on the disk of the journal, if it is known.
-    #[serde(default)]
     pub disk_free_bytes: Option<u64>,
     /// Size of the new copy that is under way, if it is known.
-    #[serde(default)]
     pub snapshot_total_bytes: Option<u64>,
     /// Size of a new copy for which the disk or the memory has no space.
-    #[serde(default)]
     pub unfit_snapshot_bytes: Option<u64>,
     /// The node adds the sessions that it had before a join or during a split.
-    #[serde(default)]
     pub import: Option<ImportProgress>,
     /// This node goes on without the other one of two: `mqtt.session_alone_after`.
-    #[serde(default)]
     pub is_alone: bool,
-    /// Always false.
-    #[serde(default)]
-    pub has_old_rules: bool,
     /// The voters of one `node.rack`, if the others are no quorum without them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub vital_rack: Vec<String>,

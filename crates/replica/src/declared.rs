@@ -16,7 +16,7 @@ use streams::jobs::Queues;
 use streams::log::{Extent, Failure, Form, History, ItemId};
 
 use crate::queues::item::QueueItem;
-use crate::queues::queue::QueueLimits;
+use crate::queues::limits::QueueLimits;
 use crate::request::AUTO;
 
 /// The start of the facts, with the number of their format. It is invalid as `ConnectionFacts`, so client lists omit the session.

@@ -232,21 +232,6 @@ impl Replica {
         self.group.set_nodes(nodes.iter().copied(), now);
     }
 
-    /// See [`Group::set_may_bootstrap`].
-    pub fn set_may_found(&mut self, may_found: bool) {
-        self.group.set_may_bootstrap(may_found);
-    }
-
-    /// Asks for replicated sessions even though the settings do not enable them.
-    pub fn request_replication(&mut self) {
-        self.group.request_group();
-    }
-
-    /// True if another running node asks for replicated sessions.
-    pub fn is_wanted_by_others(&self, now: Now) -> bool {
-        self.group.is_wanted_by_others(now)
-    }
-
     /// Takes a batch of requests from a shard of this node.
     pub fn submit(&mut self, batch: RequestBatch, now: Now) {
         debug_assert!(batch.number > 0 || batch.requests.is_empty(), "a batch with requests has a number");
@@ -280,36 +265,10 @@ impl Replica {
         }
     }
 
-    /// The answer to [`Effect::Sync`].
-    pub fn on_synced(&mut self, number: u64) {
-        self.group.synced(number);
-    }
-
-    /// The answer to [`Effect::Read`].
-    pub fn on_read_done(&mut self, ticket: u64, all: Vec<Bytes>) {
-        self.group.complete_read(ticket, all);
-    }
-
-    /// The answer to [`Effect::Checkpoint`].
-    pub fn checkpoint_written(&mut self, ticket: u64, is_done: bool, now: Now) {
-        self.group.checkpoint_written(ticket, is_done, now);
-    }
-
     pub fn import(&mut self, proposal: Vec<u8>) {
         // A subgroup finds the members of a shared group in other subgroups by their routes.
         let is_barrier = proposal.is_empty() && self.session_group.is_subgroup();
         self.group.propose(if is_barrier { ProposalOrigin::ImportBarrier } else { ProposalOrigin::Import }, proposal);
-    }
-
-    /// Sets whether the node leaves its cluster, so that its replica has to move away.
-    pub fn set_leaving(&mut self, is_leaving: bool) {
-        self.group.set_leaving(is_leaving);
-    }
-
-    /// Sets whether the node is about to stop or to leave. Returns true if the other nodes can continue without it.
-    pub fn set_stopping(&mut self, is_stopping: bool, now: Now) -> bool {
-        self.group.set_stopping(is_stopping);
-        self.group.is_ready_to_stop(now)
     }
 
     /// Does all work that inputs have caused or that timers make due.

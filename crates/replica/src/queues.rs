@@ -2,6 +2,7 @@
 
 pub(crate) mod backlog;
 pub mod item;
+pub(crate) mod limits;
 pub(crate) mod pace;
 pub(crate) mod packed;
 pub mod queue;

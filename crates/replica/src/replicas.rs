@@ -190,7 +190,7 @@ impl Replicas {
     pub fn set_capacity(&mut self, capacity: Capacity) {
         self.capacity = capacity;
         if let [undivided] = &mut self.participants[..] {
-            undivided.set_capacity(self.growth.apply_to(capacity));
+            undivided.group.set_capacity(self.growth.apply_to(capacity));
         }
     }
 
@@ -204,14 +204,14 @@ impl Replicas {
     /// See [`Replica::set_may_found`].
     pub fn set_may_found(&mut self, may_found: bool) {
         if std::mem::replace(&mut self.may_found, may_found) != may_found {
-            self.participants_mut().for_each(|participant| participant.set_may_found(may_found));
+            self.participants_mut().for_each(|participant| participant.group.set_may_bootstrap(may_found));
         }
     }
 
     /// Asks for replicated sessions even though the settings do not enable them.
     pub fn request_replication(&mut self) {
         self.setup.is_wanted = true;
-        self.participants_mut().for_each(Replica::request_replication);
+        self.participants_mut().for_each(|participant| participant.group.request_group());
     }
 
     /// Takes a batch of requests from a shard of this node.
@@ -238,21 +238,21 @@ impl Replicas {
 
     /// The answer to [`Effect::Sync`].
     pub fn on_synced(&mut self, group: SessionGroup, address: u64) {
-        self.participant_mut(group).into_iter().for_each(|participant| participant.on_synced(address));
+        self.participant_mut(group).into_iter().for_each(|participant| participant.group.synced(address));
     }
 
     /// The answer to [`Effect::Read`].
     pub fn on_read_done(&mut self, group: SessionGroup, ticket: u64, all: Vec<Bytes>) {
         if let Some(participant) = self.participant_mut(group) {
-            participant.on_read_done(ticket, all);
+            participant.group.complete_read(ticket, all);
         }
     }
 
     /// The answer to [`Effect::Checkpoint`].
     pub fn checkpoint_written(&mut self, group: SessionGroup, ticket: u64, is_done: bool, now: Now) {
-        self.participant_mut(group)
-            .into_iter()
-            .for_each(|participant| participant.checkpoint_written(ticket, is_done, now));
+        if let Some(participant) = self.participant_mut(group) {
+            participant.group.checkpoint_written(ticket, is_done, now);
+        }
     }
 
     /// Sets whether the node is about to stop. Returns true if the other nodes can continue without it.
@@ -274,8 +274,9 @@ impl Replicas {
         (self.is_stopping, self.is_leaving) = (is_stopping, is_leaving);
         let mut is_dispensable = !self.is_division_advancing();
         for participant in self.participants_mut() {
-            participant.set_leaving(is_leaving);
-            is_dispensable &= participant.set_stopping(is_stopping, now);
+            participant.group.set_leaving(is_leaving);
+            participant.group.set_stopping(is_stopping);
+            is_dispensable &= participant.group.is_ready_to_stop(now);
         }
         is_dispensable
     }
@@ -400,7 +401,7 @@ impl Replicas {
 
     /// True if another running node asks for replicated sessions.
     pub fn is_wanted_by_others(&self, now: Now) -> bool {
-        self.participants[0].is_wanted_by_others(now)
+        self.participants[0].group.is_wanted_by_others(now)
     }
 
     /// Returns whether this node leads the undivided group, or else the first subgroup; `None` if that group has no leader.

@@ -15,8 +15,9 @@ use crate::kind::Kind;
 use crate::lazy_list::LazyList;
 use crate::notice::BacklogSummary;
 use crate::queues::item::QueueItem;
+use crate::queues::limits::QueueLimits;
 use crate::queues::packed::SessionQueue;
-use crate::queues::queue::{Queue, QueueLimits};
+use crate::queues::queue::Queue;
 use crate::request::{
     AUTO, ConnAddress, ConnectionFacts, QueueRules, SessionParameters, SessionRules, Subscription, Will,
 };

@@ -20,9 +20,9 @@ use sha2::{Digest, Sha256};
 
 use crate::cause::Cause;
 use crate::id::{ClusterId, ClusterRank, Incarnation, NodeId, RankFactors};
-use crate::name::{NAME_BYTES_MAX, NodeName};
+use crate::name::NodeName;
 use crate::now::Now;
-use crate::wire::{Reader, as_u64, put, put_u64, put_with};
+use crate::wire::{ByteReader, as_u64, fields, put, put_u64, put_with};
 
 /// The first bytes of each connection between nodes. The line end makes a server of a text protocol answer at once, so
 /// that the dialler notices its mistake.
@@ -154,8 +154,6 @@ pub struct Peer {
     pub capabilities: u64,
     /// The factors of the peer cluster's merge precedence that can change while it runs, see [`ClusterRank`].
     pub standing: RankFactors,
-    /// The protocol version in use.
-    pub version: u16,
     /// True if the proof used an additional cookie and not the first cookie of both sides, as during a cookie rotation.
     pub by_further_cookie: bool,
     /// The handshake yields [`Trust::Proved`] or [`Trust::Guest`].
@@ -387,7 +385,7 @@ impl Handshake {
                 self.partial.drain(..MAGIC.len());
                 self.magic_seen = true;
             }
-            let Some(length) = Reader(&self.partial).u16().map(usize::from) else { return Ok(None) };
+            let Some(length) = ByteReader(&self.partial).u16().map(usize::from) else { return Ok(None) };
             if length == 0 || length > MESSAGE_BYTES_MAX {
                 return Err(Cause::NotAPeer);
             }
@@ -403,7 +401,7 @@ impl Handshake {
 
     fn handle_message(&mut self, kind: u8, body: &[u8], out: &mut Vec<u8>) -> Result<Option<Peer>, Cause> {
         if kind == REFUSE {
-            return Err(Cause::from_byte(Reader(body).byte().unwrap_or_default()));
+            return Err(Cause::from_byte(ByteReader(body).byte().unwrap_or_default()));
         }
         match std::mem::replace(&mut self.step, HandshakeStep::Over(Cause::NotAPeer)) {
             HandshakeStep::Hello if kind == HELLO => {
@@ -451,19 +449,18 @@ impl Handshake {
         let (mut low, mut high, mut id, mut name, mut incarnation) = (None, None, None, None, None);
         let (mut cluster, mut capabilities, mut nonce, mut purpose, mut dialled_name) = (None, 0, false, None, None);
         let (mut standing, mut age) = (RankFactors::default(), None);
-        let mut reader = Reader(body);
-        while let Some((number, content)) = reader.field() {
+        for (number, content) in fields(body) {
             match number {
                 1 => low = as_u64(content),
                 2 => high = as_u64(content),
                 3 => id = NodeId::from_slice(content),
-                4 => name = read_name(content),
+                4 => name = NodeName::decode(content),
                 5 => incarnation = as_u64(content),
                 6 => cluster = ClusterId::decode(content),
                 7 => capabilities = as_u64(content).unwrap_or(0),
                 8 => nonce = content.len() == 32,
                 9 => purpose = as_u64(content).and_then(ConnectionPurpose::decode),
-                10 => dialled_name = read_name(content),
+                10 => dialled_name = NodeName::decode(content),
                 11 => standing.is_blank = as_u64(content) == Some(1),
                 12 => standing.stays_out = as_u64(content) == Some(1),
                 13 => age = as_u64(content),
@@ -494,7 +491,7 @@ impl Handshake {
             purpose: purpose.ok_or(Cause::IncompatibleVersion)?,
             capabilities: capabilities & self.local.capabilities,
             standing,
-            version: u16::try_from(version).unwrap_or(VERSION_MAX),
+
             by_further_cookie: false,
             trust: Trust::Guest,
         };
@@ -532,9 +529,8 @@ impl Handshake {
         transcript: &[u8; 32],
         out: &mut Vec<u8>,
     ) -> Result<Peer, Cause> {
-        let mut reader = Reader(body);
         let mut shown = 0u64;
-        while let Some((number, proof)) = reader.field() {
+        for (number, proof) in fields(body) {
             if number != 1 || shown >= COOKIES_MAX as u64 {
                 continue;
             }
@@ -561,9 +557,8 @@ impl Handshake {
     }
 
     fn check_acceptance(&self, body: &[u8], mut peer: Peer, transcript: &[u8; 32]) -> Result<Peer, Cause> {
-        let mut reader = Reader(body);
         let (mut proof, mut index) = (None, None);
-        while let Some((number, content)) = reader.field() {
+        for (number, content) in fields(body) {
             match number {
                 1 => proof = Some(content),
                 2 => index = as_u64(content).and_then(|i| usize::try_from(i).ok()),
@@ -581,13 +576,6 @@ impl Handshake {
         peer.record_proof(cookie, index > 0);
         Ok(peer)
     }
-}
-
-fn read_name(content: &[u8]) -> Option<NodeName> {
-    if content.len() > NAME_BYTES_MAX {
-        return None;
-    }
-    std::str::from_utf8(content).ok().and_then(|text| NodeName::parse(text).ok())
 }
 
 fn mac(cookie: &[u8], role: &[u8], transcript: &[u8; 32]) -> Hmac<Sha256> {

@@ -19,7 +19,7 @@ use bytes::Bytes;
 
 use crate::id::Incarnation;
 use crate::now::Now;
-use crate::wire::Reader;
+use crate::wire::ByteReader;
 use frame_queue::FrameQueue;
 
 /// The lowest frame kind that users of a lane may use.
@@ -108,8 +108,6 @@ pub struct Stats {
     pub missed: u64,
     /// Frames passed to the [`FrameSink`].
     pub received: u64,
-    /// Number of connections.
-    pub connections: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -174,7 +172,7 @@ impl Lane {
         self.greeting.clear();
         self.greeting_written = 0;
         self.rewind_to_unacknowledged();
-        self.stats.connections += 1;
+
         let mut greeting = std::mem::take(&mut self.greeting);
         write_header(&mut greeting, RESUME, 24);
         greeting.extend_from_slice(&self.epoch.to_be_bytes());
@@ -482,7 +480,7 @@ impl Lane {
     }
 
     fn frame_length(&self, input: &[u8]) -> Result<Option<usize>, LaneError> {
-        let Some(length) = Reader(input).u32() else { return Ok(None) };
+        let Some(length) = ByteReader(input).u32() else { return Ok(None) };
         let length = length as usize;
         if length == 0 {
             return Err(LaneError::Malformed);
@@ -499,7 +497,7 @@ impl Lane {
             (RESUME, ConnectionState::Resuming) => self.handle_resume(body, sink),
             (START, ConnectionState::Up) if !self.started => self.handle_start(body),
             (ACK, ConnectionState::Up) => {
-                let count = Reader(body).u64().ok_or(LaneError::Malformed)?;
+                let count = ByteReader(body).u64().ok_or(LaneError::Malformed)?;
                 if count > self.next {
                     return Err(LaneError::Malformed);
                 }
@@ -526,7 +524,7 @@ impl Lane {
     }
 
     fn handle_resume(&mut self, body: &[u8], sink: &mut impl FrameSink) -> Result<(), LaneError> {
-        let mut reader = Reader(body);
+        let mut reader = ByteReader(body);
         let (Some(epoch), Some(known), Some(received)) = (reader.u64(), reader.u64(), reader.u64()) else {
             return Err(LaneError::Malformed);
         };
@@ -570,7 +568,7 @@ impl Lane {
     }
 
     fn handle_start(&mut self, body: &[u8]) -> Result<(), LaneError> {
-        let first = Reader(body).u64().ok_or(LaneError::Malformed)?;
+        let first = ByteReader(body).u64().ok_or(LaneError::Malformed)?;
         // The peer may skip frames that it has dropped, but must never go back before frames that were received.
         if first < self.received {
             return Err(LaneError::Malformed);

@@ -21,11 +21,7 @@ pub(crate) struct NameConflict {
 }
 
 impl Machine {
-    pub(super) fn handle_join_request(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
-        self.answer_join(from, body.first() == Some(&1), fx);
-    }
-
-    fn answer_join(&mut self, from: NodeId, is_dry_run: bool, fx: &mut dyn Effects) {
+    pub(super) fn answer_join(&mut self, from: NodeId, is_dry_run: bool, fx: &mut dyn Effects) {
         let Some(name) = self.peers.get(&from).map(|peer| peer.name.clone()) else { return };
         if let Err(cause) = self.may_join(from, &name, fx) {
             let holder = self.local.members.find_by_name(&name).map(|m| m.id).filter(|_| cause == Cause::NameMismatch);

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::id::{ClusterRank, RankFactors};
-use crate::wire::{Reader, as_u64};
+use crate::wire::{as_u64, fields};
 
 /// Milliseconds after the first start in which a clock jump means that the clock was set, for example by NTP. A later jump
 /// may mean that the host was suspended.
@@ -43,8 +43,7 @@ impl Machine {
 
     /// Adopts the cluster's running time from a peer's member set frame, if it is longer than the locally known time.
     pub(super) fn merge_cluster_running_time(&mut self, body: &[u8]) {
-        let mut reader = Reader(body);
-        let told = std::iter::from_fn(|| reader.field()).find(|(number, _)| *number == 3);
+        let told = fields(body).find(|(number, _)| *number == 3);
         let Some(told) = told.and_then(|(_, content)| as_u64(content)) else { return };
         let own = self.cluster_running_time(self.now);
         self.persist_due |= told > own.saturating_add(SKEW_MAX);

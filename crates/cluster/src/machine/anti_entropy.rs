@@ -3,7 +3,7 @@
 use super::*;
 use crate::maps::{CHUNK_BYTES, Holders, MapTransfer, merge, purge, read_entries};
 use crate::table::{CopyUpdate, PeerCursor};
-use crate::wire::{Reader, as_u64, put, put_bytes, put_u64};
+use crate::wire::{ByteReader, as_u64, fields, put, put_bytes, put_u64};
 
 /// A difference of two clocks from which it is reported, and the time for which it has to last. A late frame looks like a slow clock.
 const CLOCK_SKEW_MS: u64 = 2_000;
@@ -19,7 +19,7 @@ impl Machine {
     }
 
     pub(super) fn handle_table_position(&mut self, from: NodeId, body: &[u8]) {
-        let mut reader = Reader(body);
+        let mut reader = ByteReader(body);
         let (Some(incarnation), Some(seq), Some(is_complete)) = (reader.u64(), reader.u64(), reader.byte()) else {
             return;
         };
@@ -92,9 +92,8 @@ impl Machine {
     pub(super) fn handle_digests(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
         self.is_accepted = true;
         let (mut seq, mut tables, mut members) = (None, Vec::new(), None);
-        let mut reader = Reader(body);
-        while let Some((number, content)) = reader.field() {
-            let mut inner = Reader(content);
+        for (number, content) in fields(body) {
+            let mut inner = ByteReader(content);
             match number {
                 1 => seq = as_u64(content),
                 2 => {
@@ -188,8 +187,8 @@ impl Machine {
                 })
             }
             _ => {
-                let (mut reader, mut keys) = (Reader(rest), Vec::new());
-                while let Some(key) = reader.bytes() {
+                let (mut reader, mut keys) = (ByteReader(rest), Vec::new());
+                while let Some(key) = reader.varint_bytes() {
                     keys.push(key.to_vec());
                 }
                 Some(MapTransfer::Wanted { map: id, keys })

@@ -3,7 +3,7 @@
 use super::*;
 use crate::bus::lane::{FrameSink, ResumeInfo};
 use crate::maps::MapTransfer;
-use crate::wire::Reader;
+use crate::wire::ByteReader;
 
 /// Maximum number of map transfers queued for one peer.
 const MAP_TRANSFERS_MAX: usize = 1_000;
@@ -74,7 +74,7 @@ impl Machine {
             _ if is_guest && !self.heeds_guest(kind) => {}
             frame::MEMBERS => self.handle_members(from, body, fx),
             frame::MEMBER_LIST => self.handle_member_list(from, body, fx),
-            frame::JOIN_REQUEST => self.handle_join_request(from, body, fx),
+            frame::JOIN_REQUEST => self.answer_join(from, body.first() == Some(&1), fx),
             frame::JOIN_GRANT => self.handle_join_grant(from, body, fx),
             frame::JOIN_REFUSE => self.handle_join_refusal(from, body, fx),
             frame::JOIN_COMMIT => self.handle_join_commit(from, fx),
@@ -82,7 +82,7 @@ impl Machine {
             frame::LEAVE_NOTICE => self.handle_leave_notice(from, body, fx),
             frame::LEAVE_NOTICE_ACK => self.handle_leave_notice_ack(from, body),
             frame::HEARTBEAT => {
-                if let (Some(peer), Some(sent_at)) = (self.peers.get_mut(&from), Reader(body).u64()) {
+                if let (Some(peer), Some(sent_at)) = (self.peers.get_mut(&from), ByteReader(body).u64()) {
                     peer.flaps.record_heartbeat(sent_at, self.now.at);
                 }
             }
@@ -100,7 +100,9 @@ impl Machine {
                 if let Some(peer) = self.peers.get_mut(&from) {
                     peer.is_apart = true;
                 }
-                self.mark_awaiting_heal(from, fx);
+                // Autoheal is off there. The link remains, so that an operator's `cluster heal` arrives.
+                self.report_down(from, DownReason::Silent, fx);
+                self.update_partition(fx);
             }
             frame::HEAL => {
                 self.heal_partition_with(from);

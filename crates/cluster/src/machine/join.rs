@@ -4,7 +4,7 @@ use super::membership::read_members;
 use super::*;
 use crate::bus::handshake::Trust;
 use crate::effects::JoinPreview;
-use crate::wire::Reader;
+use crate::wire::{ByteReader, fields};
 
 /// Time limit for connecting to the target of a join and for its answer, in milliseconds.
 const REACH_LIMIT: u64 = 5_000;
@@ -171,13 +171,8 @@ impl Machine {
             return;
         }
         if join.mode == JoinMode::DryRun {
-            let mut members = Vec::new();
-            let mut reader = Reader(body);
-            while let Some((number, content)) = reader.field() {
-                if number == 2 {
-                    members.extend(std::str::from_utf8(content).ok().and_then(|name| NodeName::parse(name).ok()));
-                }
-            }
+            let names = fields(body).filter(|(number, _)| *number == 2);
+            let mut members: Vec<_> = names.filter_map(|(_, name)| NodeName::decode(name)).collect();
             let others = self.local.members.members().filter(|m| m.id != self.local.id);
             let mut leaves: Vec<_> = others.map(|m| m.name.clone()).collect();
             members.sort();
@@ -190,7 +185,7 @@ impl Machine {
     }
 
     pub(super) fn handle_join_refusal(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
-        let cause = Cause::from_byte(Reader(body).byte().unwrap_or_default());
+        let cause = Cause::from_byte(ByteReader(body).byte().unwrap_or_default());
         if let MembershipPhase::Joining(join) = &self.phase
             && matches!(join.step, JoinStep::Requested(of) | JoinStep::CommitSent(of) if of == from)
         {

@@ -75,20 +75,24 @@ impl Machine {
     pub(super) fn mark_down(&mut self, id: NodeId, how: DownReason, fx: &mut dyn Effects) {
         self.close_link(id, fx);
         let epoch = self.new_lane_epoch();
-        let at = self.now.at;
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.reset_lane(epoch);
-        peer.lost_at = at;
+        peer.lost_at = self.now.at;
         self.topology_changed = true;
-        if !std::mem::take(&mut peer.running) {
-            return;
+        if peer.running {
+            self.report_down(id, how, fx);
+            self.update_partition(fx);
         }
-        (peer.down_reason, peer.has_ended) = (Some(how), false);
+    }
+
+    /// Ends the time in which a peer counts as running, and fails the requests to it.
+    pub(super) fn report_down(&mut self, id: NodeId, how: DownReason, fx: &mut dyn Effects) {
+        let Some(peer) = self.peers.get_mut(&id).filter(|peer| peer.running) else { return };
+        (peer.running, peer.down_reason, peer.has_ended) = (false, Some(how), false);
         let name = peer.name.clone();
         fx.node_down(id, how);
         fx.report_event(Event::Down { id, name, how });
         self.fail_requests_to(id, fx);
-        self.update_partition(fx);
     }
 
     /// Restarts the silence timers of the peers after this process was suspended, because it could not hear them meanwhile.

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::member::MemberChange;
-use crate::wire::{Reader, put, put_u64};
+use crate::wire::{fields, put, put_u64};
 
 impl Machine {
     pub(super) fn set_member_state(
@@ -158,8 +158,7 @@ impl Machine {
 
 pub(super) fn read_members(body: &[u8]) -> Option<(ClusterId, Vec<Member>)> {
     let (mut cluster, mut records) = (None, Vec::new());
-    let mut reader = Reader(body);
-    while let Some((number, content)) = reader.field() {
+    for (number, content) in fields(body) {
         match number {
             1 => cluster = ClusterId::decode(content),
             2 => records.push(Member::decode(content)?),

@@ -19,20 +19,6 @@ impl Machine {
         self.is_partitioned = !names.is_empty();
     }
 
-    /// Handles a peer that stays apart after a partition, as autoheal is off there. The peer counts as down, but the link
-    /// remains, so that an operator's `cluster heal` arrives.
-    pub(super) fn mark_awaiting_heal(&mut self, id: NodeId, fx: &mut dyn Effects) {
-        let Some(peer) = self.peers.get_mut(&id) else { return };
-        if std::mem::take(&mut peer.running) {
-            (peer.down_reason, peer.has_ended) = (Some(DownReason::Silent), false);
-            let name = peer.name.clone();
-            fx.node_down(id, DownReason::Silent);
-            fx.report_event(Event::Down { id, name, how: DownReason::Silent });
-            self.fail_requests_to(id, fx);
-        }
-        self.update_partition(fx);
-    }
-
     pub(super) fn heal_partition(&mut self) {
         for id in self.cluster_peers() {
             let _ = self.send(id, frame::HEAL, &[]);

@@ -5,7 +5,7 @@
 
 use super::membership::read_members;
 use super::*;
-use crate::wire::{Reader, put, put_with};
+use crate::wire::{fields, put, put_with};
 
 /// The member records of another cluster, and the identities of its running members.
 struct MemberList {
@@ -17,9 +17,7 @@ struct MemberList {
 impl MemberList {
     fn decode(body: &[u8]) -> Option<Self> {
         let (cluster, records) = read_members(body)?;
-        let mut reader = Reader(body);
-        let fields = std::iter::from_fn(|| reader.field());
-        let running = fields.filter(|(number, _)| *number == 4).filter_map(|(_, id)| NodeId::from_slice(id));
+        let running = fields(body).filter(|(number, _)| *number == 4).filter_map(|(_, id)| NodeId::from_slice(id));
         Some(Self { cluster, records, running: running.collect() })
     }
 

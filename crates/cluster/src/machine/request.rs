@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::effects::{IncomingRequest, RequestId};
-use crate::wire::Reader;
+use crate::wire::ByteReader;
 
 impl Machine {
     /// Sends a request to another node. [`Effects::receive_response`] reports the response, or the reason why there is none,
@@ -18,7 +18,13 @@ impl Machine {
         limit: Duration,
         now: Now,
     ) -> Result<RequestId, Cause> {
-        self.send_request(to, kind, body, limit, now).map(|(id, _)| id)
+        self.now = now;
+        self.request_serial += 1;
+        let id = RequestId(self.request_serial);
+        self.send_to_running(to, frame::REQUEST, &encode_request(id, kind, body))?;
+        let limit = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
+        self.requests.insert(id.0, PendingRequest { to, deadline: now.at.saturating_add(limit), retry: None });
+        Ok(id)
     }
 
     /// Like [`Self::request`], for a request that may arrive twice. It is repeated if the other node has reset its lane.
@@ -33,28 +39,9 @@ impl Machine {
         limit: Duration,
         now: Now,
     ) -> Result<RequestId, Cause> {
-        let (id, message) = self.send_request(to, kind, body, limit, now)?;
-        self.requests.entry(id.0).and_modify(|pending| pending.retry = Some(message));
+        let id = self.request(to, kind, body, limit, now)?;
+        self.requests.entry(id.0).and_modify(|pending| pending.retry = Some(encode_request(id, kind, body)));
         Ok(id)
-    }
-
-    /// Returns the id of the request, and its frame.
-    fn send_request(
-        &mut self,
-        to: NodeId,
-        kind: u16,
-        body: &[u8],
-        limit: Duration,
-        now: Now,
-    ) -> Result<(RequestId, Vec<u8>), Cause> {
-        self.now = now;
-        self.request_serial += 1;
-        let number = self.request_serial;
-        let message = [&number.to_be_bytes()[..], &kind.to_be_bytes(), body].concat();
-        self.send_to_running(to, frame::REQUEST, &message)?;
-        let limit = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
-        self.requests.insert(number, PendingRequest { to, deadline: now.at.saturating_add(limit), retry: None });
-        Ok((RequestId(number), message))
     }
 
     /// Responds to a request of another node. The response is sent with the next input.
@@ -98,21 +85,21 @@ impl Machine {
     }
 
     pub(super) fn handle_one_way_message(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
-        let mut reader = Reader(body);
+        let mut reader = ByteReader(body);
         if let Some(kind) = reader.u16() {
             fx.receive_one_way_message(from, kind, reader.0);
         }
     }
 
     pub(super) fn handle_request(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
-        let mut reader = Reader(body);
+        let mut reader = ByteReader(body);
         if let (Some(number), Some(kind)) = (reader.u64(), reader.u16()) {
             fx.receive_request(IncomingRequest { from, number }, kind, reader.0);
         }
     }
 
     pub(super) fn handle_response(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
-        let mut reader = Reader(body);
+        let mut reader = ByteReader(body);
         let (Some(number), Some(cause)) = (reader.u64(), reader.byte()) else { return };
         if self.requests.get(&number).is_some_and(|pending| pending.to == from) {
             self.requests.remove(&number);
@@ -146,4 +133,8 @@ impl Machine {
             fx.receive_response(RequestId(number), Err(Cause::TimedOut));
         }
     }
+}
+
+fn encode_request(id: RequestId, kind: u16, body: &[u8]) -> Vec<u8> {
+    [&id.0.to_be_bytes()[..], &kind.to_be_bytes(), body].concat()
 }

@@ -11,7 +11,7 @@ use crate::maps::Stamp;
 use crate::member::{Member, Members, State};
 use crate::name::NodeName;
 use crate::now::Now;
-use crate::wire::{Reader, as_u64, put, put_u64, put_with};
+use crate::wire::{ByteReader, as_u64, fields, put, put_u64, put_with};
 
 /// Maximum number of former clusters whose leave notices are kept.
 const LEAVE_NOTICES_MAX: usize = 16;
@@ -203,11 +203,11 @@ impl LocalState {
         let (mut members, mut leave_notices) = (Members::default(), Vec::new());
         let (mut stays_out, mut is_off) = (None, None);
         let (mut ran_for, mut replaced_member, mut disowned) = (None, None, Vec::new());
-        let mut reader = Reader(bytes);
+        let mut reader = ByteReader(bytes);
         while let Some((number, content)) = reader.field() {
             match number {
                 1 => id = NodeId::from_slice(content),
-                2 => name = read_name(content),
+                2 => name = NodeName::decode(content),
                 3 => incarnation = as_u64(content),
                 4 => cluster = ClusterId::decode(content),
                 5 => {
@@ -319,23 +319,18 @@ impl LocalState {
     }
 }
 
-fn read_name(content: &[u8]) -> Option<NodeName> {
-    std::str::from_utf8(content).ok().and_then(|text| NodeName::parse(text).ok())
-}
-
 pub(super) fn decode_invitation(content: &[u8]) -> Option<(NodeName, Stamp)> {
     let (stamp, name) = content.split_at_checked(16)?;
-    read_name(name).zip(Stamp::decode(stamp))
+    NodeName::decode(name).zip(Stamp::decode(stamp))
 }
 
 fn decode_replaced_member(content: &[u8]) -> Option<ReplacedMember> {
     let (mut cluster, mut id, mut members) = (None, None, Vec::new());
-    let mut reader = Reader(content);
-    while let Some((number, content)) = reader.field() {
+    for (number, content) in fields(content) {
         match number {
             1 => cluster = ClusterId::decode(content),
             2 => id = NodeId::from_slice(content),
-            3 => members.push(read_name(content)?),
+            3 => members.push(NodeName::decode(content)?),
             _ => {}
         }
     }
@@ -345,14 +340,13 @@ fn decode_replaced_member(content: &[u8]) -> Option<ReplacedMember> {
 fn decode_leave_notice(content: &[u8]) -> Option<LeaveNotice> {
     let (mut cluster, mut since, mut records) = (None, 0, Vec::new());
     let (mut recipients, mut is_confirmed) = (BTreeMap::new(), false);
-    let mut reader = Reader(content);
-    while let Some((number, content)) = reader.field() {
+    for (number, content) in fields(content) {
         match number {
             1 => cluster = ClusterId::decode(content),
             2 => records.push(Member::decode(content)?),
             3 => {
                 let (id, name) = content.split_at_checked(16)?;
-                recipients.insert(NodeId::from_slice(id)?, read_name(name)?);
+                recipients.insert(NodeId::from_slice(id)?, NodeName::decode(name)?);
             }
             4 => is_confirmed = as_u64(content)? != 0,
             5 => since = as_u64(content)?,

@@ -941,7 +941,6 @@ fn a_duplicate_member_is_reported_once_and_a_restart_is_not() {
         purpose: ConnectionPurpose::Control,
         capabilities: 0,
         standing: Default::default(),
-        version: 1,
         by_further_cookie: false,
         trust: handshake::Trust::Proved,
     };

@@ -176,7 +176,6 @@ fn nobody_gets_in_under_the_name_or_the_id_of_a_connected_member() {
         purpose: handshake::ConnectionPurpose::Control,
         capabilities: handshake::ENCRYPTS,
         standing: Default::default(),
-        version: 1,
         by_further_cookie: false,
         trust: handshake::Trust::Guest,
     };

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::bus::handshake;
-use crate::wire::{Reader, put};
+use crate::wire::{fields, put};
 
 /// Milliseconds for which an invitation is valid.
 const INVITATION_LIFETIME: u64 = 24 * 3_600 * 1_000;
@@ -147,8 +147,8 @@ impl Machine {
 
     /// Takes the fields of [`Self::encode_trust`]. Returns true if the secret has changed.
     pub(super) fn merge_trust(&mut self, from: NodeId, body: &[u8]) -> bool {
-        let (mut reader, mut has_changed) = (Reader(body), false);
-        while let Some((number, content)) = reader.field() {
+        let mut has_changed = false;
+        for (number, content) in fields(body) {
             if number == 5 {
                 has_changed |= self.merge_secret(from, content);
             } else if number == 6

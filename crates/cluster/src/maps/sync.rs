@@ -3,7 +3,7 @@
 use super::{BucketBitmap, Stamp, bucket_of, contains_bucket};
 use crate::effects::{MapId, Records};
 use crate::machine::frame;
-use crate::wire::{Reader, put_bytes};
+use crate::wire::{ByteReader, put_bytes};
 
 /// Approximate size of a chunk.
 pub(crate) const CHUNK_BYTES: usize = 64 * 1024;
@@ -101,13 +101,13 @@ impl MapTransfer {
     /// Compares a summary of the peer with the records held here. Returns the keys to request from the peer, and the
     /// transfer of the records that it lacks. `None` if the summary is malformed.
     pub fn compare_summary(map: MapId, records: &dyn Records, body: &[u8]) -> Option<(Vec<Vec<u8>>, MapTransfer)> {
-        let mut reader = Reader(body);
+        let mut reader = ByteReader(body);
         let buckets: BucketBitmap = reader.take(size_of::<BucketBitmap>())?.try_into().ok()?;
         let after = read_option(&mut reader)?;
         let upto = read_option(&mut reader)?;
         let (mut wanted, mut theirs) = (Vec::new(), Vec::<(Vec<u8>, Stamp)>::new());
         while !reader.is_empty() {
-            let key = reader.bytes()?;
+            let key = reader.varint_bytes()?;
             let stamp = Stamp::decode(reader.take(16)?)?;
             if records.stamp(key).is_none_or(|held| held < stamp) {
                 wanted.push(key.to_vec());
@@ -152,21 +152,21 @@ fn put_option(out: &mut Vec<u8>, value: Option<&[u8]>) {
     }
 }
 
-fn read_option(reader: &mut Reader<'_>) -> Option<Option<Vec<u8>>> {
+fn read_option(reader: &mut ByteReader<'_>) -> Option<Option<Vec<u8>>> {
     match reader.byte()? {
         0 => Some(None),
-        _ => Some(Some(reader.bytes()?.to_vec())),
+        _ => Some(Some(reader.varint_bytes()?.to_vec())),
     }
 }
 
 /// Decodes entries written by [`put_entry`]. Returns whether all of them were well-formed.
 pub(crate) fn read_entries(body: &[u8], mut each: impl FnMut(&[u8], Stamp, Option<&[u8]>)) -> bool {
-    let mut reader = Reader(body);
+    let mut reader = ByteReader(body);
     while !reader.is_empty() {
         let mut one = || {
-            let key = reader.bytes()?;
+            let key = reader.varint_bytes()?;
             let stamp = Stamp::decode(reader.take(16)?)?;
-            let value = if reader.byte()? == 0 { None } else { Some(reader.bytes()?) };
+            let value = if reader.byte()? == 0 { None } else { Some(reader.varint_bytes()?) };
             Some((key, stamp, value))
         };
         let Some((key, stamp, value)) = one() else { return false };

@@ -12,7 +12,7 @@ use crate::digest::{Digest, hash};
 use crate::id::NodeId;
 use crate::maps::Stamp;
 use crate::name::NodeName;
-use crate::wire::{Reader, as_u64, put, put_u64, put_with};
+use crate::wire::{as_u64, fields, put, put_u64, put_with};
 
 /// Maximum number of records of members that `autoclean` has removed. The member that is absent for longest is dropped
 /// first.
@@ -85,11 +85,10 @@ impl Member {
 
     pub(crate) fn decode(content: &[u8]) -> Option<Self> {
         let (mut id, mut name, mut state, mut since, mut stamp) = (None, None, None, 0, None);
-        let mut reader = Reader(content);
-        while let Some((number, content)) = reader.field() {
+        for (number, content) in fields(content) {
             match number {
                 1 => id = NodeId::from_slice(content),
-                2 => name = std::str::from_utf8(content).ok().and_then(|text| NodeName::parse(text).ok()),
+                2 => name = NodeName::decode(content),
                 3 => state = as_u64(content).map(State::from_number),
                 4 => since = as_u64(content)?,
                 5 => stamp = Stamp::decode(content),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::digest::{Digest, hash};
 use crate::effects::{Effects, TableId};
 use crate::id::{Incarnation, NodeId};
-use crate::wire::Reader;
+use crate::wire::ByteReader;
 
 /// The result of applying a frame from the node that owns the tables.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl TableCopy {
     }
 
     pub fn begin_snapshot(&mut self, node: NodeId, body: &[u8], fx: &mut dyn Effects) -> CopyUpdate {
-        let mut reader = Reader(body);
+        let mut reader = ByteReader(body);
         let (Some(incarnation), Some(seq)) = (reader.u64(), reader.u64()) else {
             return CopyUpdate::Malformed;
         };
@@ -85,14 +85,14 @@ impl TableCopy {
     }
 
     pub fn apply_snapshot_chunk(&mut self, node: NodeId, body: &[u8], fx: &mut dyn Effects) -> CopyUpdate {
-        let mut reader = Reader(body);
+        let mut reader = ByteReader(body);
         let Some(table) = reader.byte().map(TableId) else { return CopyUpdate::Malformed };
         if self.position_reported || !self.incomplete.contains(&table) {
             return CopyUpdate::Applied;
         }
         let digest = self.tables.entry(table).or_default();
         while !reader.is_empty() {
-            let (Some(key), Some(value)) = (reader.bytes(), reader.bytes()) else {
+            let (Some(key), Some(value)) = (reader.varint_bytes(), reader.varint_bytes()) else {
                 return CopyUpdate::Malformed;
             };
             digest.add(hash(key, value));
@@ -111,7 +111,7 @@ impl TableCopy {
     }
 
     pub fn apply_changes(&mut self, node: NodeId, body: &[u8], fx: &mut dyn Effects) -> CopyUpdate {
-        let mut reader = Reader(body);
+        let mut reader = ByteReader(body);
         let (Some(from), Some(to)) = (reader.u64(), reader.u64()) else { return CopyUpdate::Malformed };
         if from != self.seq || !self.has_snapshot {
             // Report no gap after the position was sent: the owner continues the old stream until it arrives.
@@ -119,7 +119,9 @@ impl TableCopy {
         }
         self.position_reported = false;
         while !reader.is_empty() {
-            let mut one = || Some((reader.byte()?, reader.byte()?, reader.u64()?, reader.bytes()?, reader.bytes()?));
+            let mut one = || {
+                Some((reader.byte()?, reader.byte()?, reader.u64()?, reader.varint_bytes()?, reader.varint_bytes()?))
+            };
             let Some((table, flags, old, key, value)) = one() else { return CopyUpdate::Malformed };
             let table = TableId(table);
             let digest = self.tables.entry(table).or_default();

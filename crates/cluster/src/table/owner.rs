@@ -6,7 +6,7 @@ use crate::digest::{Digest, hash};
 use crate::effects::{Effects, TableId};
 use crate::id::Incarnation;
 use crate::machine::frame;
-use crate::wire::{Reader, put_bytes};
+use crate::wire::{ByteReader, put_bytes};
 
 /// Maximum size of the log. It is trimmed to half of this, and a peer that is further behind gets a snapshot.
 const LOG_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -115,7 +115,7 @@ impl OwnedTables {
     /// Drops the oldest changes until at most `bytes` are left.
     fn trim(&mut self, bytes: usize) {
         while self.log.len() - self.start > bytes {
-            let length = Reader(&self.log[self.start..]).u32().expect("each change is preceded by its length");
+            let length = ByteReader(&self.log[self.start..]).u32().expect("each change is preceded by its length");
             self.start += 4 + length as usize;
             self.first += 1;
         }
@@ -152,7 +152,7 @@ impl OwnedTables {
         }
         let mut offset = self.start;
         for _ in self.first..seq {
-            let length = Reader(&self.log[offset..]).u32().expect("each change is preceded by its length");
+            let length = ByteReader(&self.log[offset..]).u32().expect("each change is preceded by its length");
             offset += 4 + length as usize;
         }
         PeerCursor::Live { seq, offset: self.dropped + offset as u64, snapshot: None }
@@ -212,7 +212,7 @@ impl OwnedTables {
     fn write_changes(&self, seq: &mut u64, offset: &mut u64, snapshot: Option<&Snapshot>, out: &mut Vec<u8>) {
         out.extend_from_slice(&seq.to_be_bytes());
         out.extend_from_slice(&[0; 8]);
-        let mut rest = Reader(&self.log[usize::try_from(*offset - self.dropped).expect("within the log")..]);
+        let mut rest = ByteReader(&self.log[usize::try_from(*offset - self.dropped).expect("within the log")..]);
         while *seq < self.seq && out.len() < CHUNK_BYTES {
             let length = rest.u32().expect("each change is preceded by its length") as usize;
             let change = rest.take(length).expect("each change is complete");
@@ -237,8 +237,8 @@ impl Snapshot {
 
     /// Whether the snapshot has already sent the key of that change.
     fn has_sent_key_of(&self, change: &[u8]) -> bool {
-        let mut reader = Reader(change);
-        let (Some(table), Some(_), Some(key)) = (reader.byte(), reader.take(9), reader.bytes()) else {
+        let mut reader = ByteReader(change);
+        let (Some(table), Some(_), Some(key)) = (reader.byte(), reader.take(9), reader.varint_bytes()) else {
             return true;
         };
         match self.left.iter().position(|left| left.0 == table) {

@@ -6,6 +6,7 @@
 //! each pick: kind (1), value (8), length of the group's name (2), name, length of its filter (2), filter; the rest is the
 //! message. Numbers are big endian.
 
+pub use cluster::ByteReader;
 use cluster::Stamp;
 
 use crate::routing::groups::MemberSelector;
@@ -170,44 +171,6 @@ fn read_selected_member<'a>(reader: &mut ByteReader<'a>) -> Option<(&'a str, &'a
         _ => return None,
     };
     Some((reader.text()?, reader.text()?, pick))
-}
-
-/// Reads numbers and texts; `None` where the bytes end too early.
-#[derive(Clone, Copy, Debug)]
-pub struct ByteReader<'a>(pub &'a [u8]);
-
-impl<'a> ByteReader<'a> {
-    pub fn take(&mut self, len: usize) -> Option<&'a [u8]> {
-        let (head, rest) = self.0.split_at_checked(len)?;
-        self.0 = rest;
-        Some(head)
-    }
-
-    pub fn byte(&mut self) -> Option<u8> {
-        self.take(1).map(|b| b[0])
-    }
-
-    pub fn u16(&mut self) -> Option<u16> {
-        Some(u16::from_be_bytes(self.take(2)?.try_into().ok()?))
-    }
-
-    pub fn u32(&mut self) -> Option<u32> {
-        Some(u32::from_be_bytes(self.take(4)?.try_into().ok()?))
-    }
-
-    pub fn u64(&mut self) -> Option<u64> {
-        Some(u64::from_be_bytes(self.take(8)?.try_into().ok()?))
-    }
-
-    pub fn bytes(&mut self) -> Option<&'a [u8]> {
-        let len = self.u32()?;
-        self.take(len as usize)
-    }
-
-    pub fn text(&mut self) -> Option<&'a str> {
-        let len = self.u16()?;
-        std::str::from_utf8(self.take(len.into())?).ok()
-    }
 }
 
 /// Appends bytes with a four-byte length prefix.

@@ -19,17 +19,17 @@ impl ControlIo {
                 shard.tell(ClientCommand::Ban { kind, who: who.clone(), keeps_sessions });
             }
         }
-        let removed = self.data.access.take_removed_users();
-        if !removed.is_empty() {
-            self.shared.watchers.notify(NodeEvent::UsersRemoved(&removed));
+        let changes = self.data.access.take_changes();
+        if !changes.removed_users.is_empty() {
+            self.shared.watchers.notify(NodeEvent::UsersRemoved(&changes.removed_users));
         }
-        for kind in self.data.access.take_changed_kinds() {
+        for kind in changes.kinds {
             self.shared.watchers.notify(NodeEvent::RecordsChanged { kind: &kind });
         }
-        if self.data.access.take_wiped() {
+        if changes.was_wiped {
             self.shared.watchers.notify(NodeEvent::RecordsReplaced);
         }
-        if self.data.access.take_acl_changed() {
+        if changes.acl_changed {
             recheck_acl(&self.shards);
         }
     }

@@ -20,8 +20,6 @@ use crate::shard::message::OutgoingLaneConnection;
 
 /// Time limit for the lookup of a host name, and for a TCP connection.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// Data lanes carry no secret of the cluster, and TLS would cost their messages over a tenth more (ADR 0160).
-const ENCRYPTS_DATA_LANES: bool = false;
 
 /// Opens connections to other nodes, using the identity of this node.
 #[derive(Clone)]
@@ -141,7 +139,8 @@ async fn handshake_outgoing(
     purpose: ConnectionPurpose,
     clock: &Clock,
 ) -> Result<PeerConnection, Cause> {
-    if !ENCRYPTS_DATA_LANES && matches!(purpose, ConnectionPurpose::Data(_) | ConnectionPurpose::Reverse(_)) {
+    // Data lanes carry no secret of the cluster, and TLS would cost their messages over a tenth more (ADR 0160).
+    if matches!(purpose, ConnectionPurpose::Data(_) | ConnectionPurpose::Reverse(_)) {
         local.capabilities &= !ENCRYPTS;
     }
     let address = tcp.peer_addr().map_err(|_| Cause::Closed)?.ip();

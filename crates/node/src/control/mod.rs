@@ -142,7 +142,6 @@ impl Control {
         member_alarms::report_damaged_state_file(&parts.saved, &mut control.alarms);
         control.update_rank();
         control.merge_migrated_data();
-        control.mark_awaited_registrations();
         Ok(control)
     }
 
@@ -258,7 +257,6 @@ impl Control {
             self.recent_events.record_join_or_leave(&why, &self.machine.node.identity().name, now.unix);
             self.begin_wipe(why);
         }
-        self.mark_awaited_registrations();
         for (request, body) in std::mem::take(&mut self.machine.driver_mut().api_requests) {
             self.shared.watchers.notify(NodeEvent::PeerQuery { request, body: &body });
         }
@@ -272,8 +270,6 @@ impl Control {
             self.data().merge_migrated_data();
         }
     }
-
-    fn mark_awaited_registrations(&self) {}
 
     /// True if a join would delete something.
     fn has_data(&mut self) -> bool {

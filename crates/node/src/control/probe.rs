@@ -36,7 +36,6 @@ struct ProbeAnswer {
     version: String,
     clock_ms: u64,
     /// Expiry time of the node's certificate, in milliseconds since 1970.
-    #[serde(default)]
     certificate_until_ms: Option<u64>,
     /// Reason why the node cannot connect to the caller.
     trouble: Option<String>,
@@ -74,7 +73,7 @@ impl Dialer {
         match cause {
             Cause::BadCookie => ProbeError::Cookie,
             Cause::NotInvited => ProbeError::NotInvited,
-            Cause::IncompatibleVersion => ProbeError::Version(0..=0),
+            Cause::IncompatibleVersion => ProbeError::Version,
             Cause::NameMismatch => ProbeError::Name("by another name".into()),
             Cause::BadCertificate | Cause::NotAPeer | Cause::Closed => {
                 // The node may answer a connection of the other kind: without TLS if this node uses it, and with TLS if not.
@@ -106,7 +105,6 @@ impl Probe for Dialer {
         }
         let own_clock_ms = (before + Clock::epoch().0) / 2;
         Ok(PeerInfo {
-            name: is,
             version: facts.version,
             clock_ms: facts.clock_ms,
             own_clock_ms,

@@ -41,14 +41,12 @@ fn own() -> LocalNode {
         ekka_port: port_in_name,
         ipv6: false,
         tls: false,
-        protocol: 1..=2,
         certificate_until_ms: None,
     }
 }
 
 fn good() -> PeerInfo {
     PeerInfo {
-        name: "emqx2@127.0.0.1".into(),
         version: "1.2.3".into(),
         clock_ms: 1_500,
         own_clock_ms: 1_000,
@@ -88,7 +86,7 @@ async fn a_failed_step_is_named_and_the_following_steps_are_skipped() {
         (ProbeError::OnlyPeerUsesTls, "Wrong tls: it uses TLS, this node does not"),
         (ProbeError::OnlyWeUseTls, "Wrong tls: this node uses TLS, it does not"),
         (ProbeError::Certificate("unknown issuer".into()), "Wrong certificate: unknown issuer"),
-        (ProbeError::Version(4..=5), "Wrong version: it speaks versions 4 to 5 of the protocol, this node 1 to 2"),
+        (ProbeError::Version, "Wrong version: it speaks no version of the protocol that this node knows"),
         (ProbeError::NotInvited, "Wrong cookie: it has not invited this node"),
         (ProbeError::Cookie, "Wrong cookie: the cookies differ"),
         (ProbeError::Name("b@h".into()), "Wrong name: the node there is called b@h"),

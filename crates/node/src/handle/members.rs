@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster::bus::handshake::{VERSION_MAX, VERSION_MIN};
 use cluster::{Cause, ClusterId, Command, DiscoveryMode, IncomingRequest, NodeName, Outcome};
 use mqtt::Now;
 use net::tls::installation::Certificate;
@@ -145,7 +144,7 @@ impl Node {
             ekka_port: |name| cluster::port_of(name.split('@').next().unwrap_or(name)),
             ipv6: bus.ipv6,
             tls: bus.tls.is_some(),
-            protocol: VERSION_MIN..=VERSION_MAX,
+
             certificate_until_ms: bus.certificate().map(|certificate| certificate.not_after),
         };
         doctor::diagnose_connections(own, Arc::new(self.dialer.clone()), targets).await

@@ -55,6 +55,16 @@ impl From<BTreeMap<Vec<u8>, Vec<u8>>> for RecordSnapshot {
     }
 }
 
+/// The changes since the last [`RecordStore::take_changes`].
+#[derive(Default)]
+pub(crate) struct RecordChanges {
+    pub removed_users: Vec<(Kind, String)>,
+    pub acl_changed: bool,
+    /// The kinds whose records have changed.
+    pub kinds: BTreeSet<Box<str>>,
+    pub was_wiped: bool,
+}
+
 /// The replicated map, and the [`Lists`] and the records of features that are built from it.
 pub struct RecordStore {
     records: BTreeMap<Bytes, Record>,
@@ -70,13 +80,7 @@ pub struct RecordStore {
     client_keys: Vec<Vec<u8>>,
     /// New bans since the last [`RecordStore::take_banned`].
     banned: Vec<(Kind, String)>,
-    /// Users that were removed since the last [`RecordStore::take_removed_users`].
-    removed_users: Vec<(Kind, String)>,
-    /// True if ACL entries have changed since the last [`RecordStore::take_acl_changed`].
-    acl_changed: bool,
-    /// The kinds whose records have changed since the last [`RecordStore::take_changed_kinds`].
-    changed_kinds: BTreeSet<Box<str>>,
-    was_wiped: bool,
+    changes: RecordChanges,
     disk: Disk,
     space: Space,
     clock: Arc<Clock>,
@@ -101,12 +105,10 @@ impl RecordStore {
             lists: Arc::default(),
             version: Arc::default(),
             banned: Vec::new(),
-            removed_users: Vec::new(),
-            acl_changed: false,
+            changes: RecordChanges::default(),
             of_features: Arc::default(),
             client_keys: client_kinds.iter().map(|kind| kind.key("")).collect(),
-            changed_kinds: BTreeSet::new(),
-            was_wiped: false,
+
             disk,
             space,
             clock,
@@ -125,7 +127,7 @@ impl RecordStore {
             this.write_low_priority(&key, None);
         }
         this.banned.clear();
-        this.acl_changed = false;
+        this.changes.acl_changed = false;
         Ok(this)
     }
 
@@ -152,23 +154,8 @@ impl RecordStore {
             .collect()
     }
 
-    pub(crate) fn take_removed_users(&mut self) -> Vec<(Kind, String)> {
-        std::mem::take(&mut self.removed_users)
-    }
-
-    /// True if ACL entries have changed since the last call.
-    pub(crate) fn take_acl_changed(&mut self) -> bool {
-        std::mem::take(&mut self.acl_changed)
-    }
-
-    /// Returns the kinds of features whose records have changed since the last call.
-    pub(crate) fn take_changed_kinds(&mut self) -> BTreeSet<Box<str>> {
-        std::mem::take(&mut self.changed_kinds)
-    }
-
-    /// True if all records were deleted since the last call.
-    pub(crate) fn take_wiped(&mut self) -> bool {
-        std::mem::take(&mut self.was_wiped)
+    pub(crate) fn take_changes(&mut self) -> RecordChanges {
+        std::mem::take(&mut self.changes)
     }
 
     /// Writes or removes a record with the lowest timestamp above its current one, so that a later write by another node
@@ -195,9 +182,9 @@ impl RecordStore {
         self.buckets = BucketDigests::default();
         *self.lists.write() = Lists::default();
         self.version.fetch_add(1, Ordering::Release);
-        self.acl_changed = true;
+        self.changes.acl_changed = true;
         self.of_features.write().clear();
-        self.was_wiped = true;
+        self.changes.was_wiped = true;
     }
 
     /// Returns the records of operators as they are now.
@@ -239,22 +226,22 @@ impl RecordStore {
         if !Lists::owns_key(key) {
             if let Some((kind, id)) = split_key(key) {
                 self.of_features.write().entry(kind.into()).or_default().set(id, shared);
-                self.changed_kinds.insert(kind.into());
+                self.changes.kinds.insert(kind.into());
             }
             return;
         }
         let change = self.lists.write().apply_shared(&shared_key, shared.as_ref());
-        if !self.changed_kinds.contains(auth::LATCH) && self.lists.read().latches.has_unstored_latch() {
-            self.changed_kinds.insert(auth::LATCH.into());
+        if !self.changes.kinds.contains(auth::LATCH) && self.lists.read().latches.has_unstored_latch() {
+            self.changes.kinds.insert(auth::LATCH.into());
         }
         match change {
             Some(ListChange::Banned(kind, who)) => self.banned.push((kind, who)),
-            Some(ListChange::Acl) => self.acl_changed = true,
-            Some(ListChange::UserRemoved(kind, name)) => self.removed_users.push((kind, name)),
-            Some(ListChange::Account) => _ = self.changed_kinds.insert(auth::ACCOUNT.into()),
+            Some(ListChange::Acl) => self.changes.acl_changed = true,
+            Some(ListChange::UserRemoved(kind, name)) => self.changes.removed_users.push((kind, name)),
+            Some(ListChange::Account) => _ = self.changes.kinds.insert(auth::ACCOUNT.into()),
             Some(ListChange::Digest) => return,
             Some(ListChange::Tenant) => {
-                self.changed_kinds.insert(auth::TENANT.into());
+                self.changes.kinds.insert(auth::TENANT.into());
                 return;
             }
             None => {}
@@ -364,7 +351,7 @@ mod tests {
         for key in [&b"rule\0all\0r"[..], b"rule\0all\0r\0later", b"rule\0someone\0s", b"rule\0all\0\xff"] {
             records.apply(key, stamp, Some(b"{}"), Origin::Peer);
         }
-        assert_eq!(records.take_changed_kinds(), ["ids".into(), "rule".into()].into());
+        assert_eq!(records.take_changes().kinds, ["ids".into(), "rule".into()].into());
         assert_eq!(records.version().load(Ordering::Relaxed), 0, "cached permissions stay valid");
         let (rules, snapshot) = (features.read()["rule"].by_id.clone(), records.snapshot());
         assert!(rules.keys().map(|id| &**id).eq(["r"]) && snapshot.records(RULES) == rules);
@@ -375,7 +362,7 @@ mod tests {
         records.write_low_priority(&RULES.key("r"), None);
         assert_eq!((rules.len(), features.read()["rule"].by_id.len(), features.read()["rule"].bytes), (1, 0, 0));
         records.wipe();
-        assert!(records.take_wiped() && features.read().is_empty());
+        assert!(records.take_changes().was_wiped && features.read().is_empty());
         thread.stop();
     }
 

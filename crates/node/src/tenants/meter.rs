@@ -112,13 +112,10 @@ pub struct NodeUsage {
     pub messages_out: u64,
     pub bytes_out: u64,
     /// The filters, the wills, and the queues and buffers in memory.
-    #[serde(default)]
     pub memory_bytes: u64,
     /// The queues in the Raft log.
-    #[serde(default)]
     pub replicated_bytes: u64,
     /// Delayed messages and the other buffers. No shortage cuts them.
-    #[serde(default)]
     pub disk_bytes: u64,
 }
 

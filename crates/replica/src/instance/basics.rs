@@ -1,7 +1,6 @@
 //! Queries about a [`Replica`] and its Raft group, and the small steps that several of its files share.
 
-use consensus::{Capacity, Effect, NodeKey, Now, codec};
-use model::SessionGroup;
+use consensus::{Effect, NodeKey, Now, codec};
 
 use crate::instance::{ProposalOrigin, Replica};
 use crate::notice::{Notice, ReplicaMode};
@@ -12,10 +11,6 @@ use crate::sessions::Sessions;
 impl Replica {
     pub fn sessions(&self) -> &Sessions {
         self.group.machine()
-    }
-
-    pub fn session_group(&self) -> SessionGroup {
-        self.session_group
     }
 
     /// True once an entry of the Raft log is applied. The empty state of a guest does not show that, but a subgroup always has a log.
@@ -44,10 +39,6 @@ impl Replica {
 
     pub(crate) fn largest_queue_bytes(&self) -> u64 {
         self.sweep.survey.largest.first().map_or(0, |queue| queue.bytes)
-    }
-
-    pub fn set_capacity(&mut self, capacity: Capacity) {
-        self.group.set_capacity(capacity);
     }
 
     pub(crate) fn propose(&mut self, request: &Request<'_>) {

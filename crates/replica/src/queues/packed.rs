@@ -4,8 +4,9 @@
 use std::borrow::Cow;
 
 use crate::queues::backlog::ItemDeltaCodec;
+use crate::queues::limits::QueueLimits;
 use crate::queues::pace::DeliveryRate;
-use crate::queues::queue::{Queue, QueueLimits};
+use crate::queues::queue::Queue;
 
 pub(crate) const PACKED_LEN_MAX: u64 = 8;
 

@@ -276,9 +276,9 @@ impl Replicas {
             self.queue_limit_source.iter().for_each(|source| participant.set_queue_limit_source(source));
             self.read_rule_source.iter().for_each(|source| participant.set_read_rule_source(source));
             end.iter().for_each(|end| participant.group.learn_end(end, now));
-            participant.set_may_found(self.may_found);
-            participant.set_leaving(self.is_leaving);
-            participant.set_stopping(self.is_stopping, now);
+            participant.group.set_may_bootstrap(self.may_found);
+            participant.group.set_leaving(self.is_leaving);
+            participant.group.set_stopping(self.is_stopping);
             if !self.division.keeps_connections {
                 participant.propose(&Request::Reset);
             }
@@ -317,7 +317,7 @@ impl Replicas {
     /// Keeps frames for the subgroups from a member that has opened them before this node.
     pub(super) fn receive_early_envelope(&mut self, from: NodeKey, envelope: &Bytes, now: Now) {
         // Activate the undivided group so that it sends statuses. The member answers a status with the end of the Raft log.
-        self.participants[0].request_replication();
+        self.participants[0].group.request_group();
         self.division.late_at.get_or_insert(now.at + LATE_OPENING_MS);
         let LocalDivision { early_envelopes, early_bytes, .. } = &mut self.division;
         early_envelopes.push_back((from, envelope.clone()));

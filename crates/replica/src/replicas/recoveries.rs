@@ -72,7 +72,7 @@ impl Replicas {
         empty.group = SessionGroup::UNDIVIDED;
         let (mut out, mut undivided) = (self.out, Recovery::new(empty, 0));
         for participant in self.participants {
-            let group = participant.session_group();
+            let group = participant.session_group;
             let (mut recovery, ReplicaOutput { effects, routes, .. }) = participant.wipe(import);
             out.routes.extend(routes);
             if !has_subgroups {

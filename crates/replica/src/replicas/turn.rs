@@ -195,7 +195,7 @@ impl Replicas {
         self.end_abandoned_sessions();
         self.take_censuses(now);
         self.held_filters.update(&mut self.participants, now);
-        self.participants[0].set_capacity(self.growth.apply_to(self.capacity));
+        self.participants[0].group.set_capacity(self.growth.apply_to(self.capacity));
         self.update_budget(now);
         let ReplicaOutput { mut effects, mut notices, routes, imported } = self.participants[0].turn(now);
         if self.division.is_writing() {

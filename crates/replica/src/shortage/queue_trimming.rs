@@ -12,7 +12,8 @@ use model::timing::replica::{EFFECT_MS, QUEUES_PER_MS, TRIM_PAUSE_MS};
 
 use crate::kind::Kind;
 use crate::queues::backlog::Backlog;
-use crate::queues::queue::{Queue, SHORTENED_MAX};
+use crate::queues::limits::SHORTENED_MAX;
+use crate::queues::queue::Queue;
 use crate::queues::walk::QueueOwner;
 use crate::relays::formats::RelayLimit;
 use crate::request::{BacklogSize, Extension};

@@ -139,7 +139,7 @@ impl Replica {
         capacity.has_grown_on_disk &=
             self.shortages.trimming.largest_bytes >= Some(after_cut(all.largest_backlog_bytes));
         self.shortages.node_load = all;
-        self.set_capacity(capacity);
+        self.group.set_capacity(capacity);
     }
 
     pub(crate) fn trim_queues(&mut self, now: Now) {

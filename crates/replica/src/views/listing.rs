@@ -108,7 +108,7 @@ impl Replicas {
     }
 
     pub fn index_entry(&self, id: &str) -> Option<(Arc<str>, usize)> {
-        self.participant_for(id).index_entry(id)
+        self.participant_for(id).find_listed_session(id).map(ListedSession::into_index_entry)
     }
 
     /// Examines `limit` slots, spread over all groups. Returns the matching sessions, and the next value of `from`.
@@ -185,7 +185,42 @@ impl Replicas {
     }
 
     pub fn client(&self, id: &str) -> Option<ClientInfo> {
-        self.participant_for(id).client(id)
+        let listed = self.participant_for(id).find_listed_session(id)?;
+        let ClientListFields { protocol, mqueue_bytes, mqueue_dropped, .. } = listed.list_fields();
+        let ListedSession { session, facts, disconnected_at, of_groups } = listed;
+        Some(ClientInfo {
+            client_id: id.to_owned(),
+            username: facts.username.map(str::to_owned),
+            protocol,
+            peer: facts.peer,
+            listener: facts.listener_id().to_owned(),
+            zone: facts.zone.to_owned(),
+            mountpoint: facts.mount.to_owned(),
+            grant: None,
+            is_bridge: facts.is_bridge,
+            connected: false,
+            created_at: session.created_at,
+            connected_at: facts.connected_at,
+            disconnected_at,
+            clean_start: facts.clean_start,
+            keepalive: facts.keepalive,
+            expiry_interval: session.rules.expiry,
+            subscriptions: session.subscription_count(),
+            subscriptions_max: 0,
+            inflight: session.queue().window.len(),
+            inflight_max: 0,
+            mqueue_len: (session.queue().backlog.len + of_groups.0) as usize,
+            mqueue_bytes,
+            mqueue_max: session.queue_limits().count_max() as usize,
+            mqueue_dropped,
+            awaiting_rel: session.awaiting_rel.ids.len(),
+            awaiting_rel_max: 0,
+            packets_in: 0,
+            packets_out: 0,
+            messages_in: Default::default(),
+            messages_out: Default::default(),
+            conn: None,
+        })
     }
 
     pub fn list_fields(&self, id: &str) -> Option<ClientListFields<'_>> {
@@ -200,7 +235,15 @@ impl Replicas {
     }
 
     pub fn client_subscriptions(&self, id: &str) -> Option<Vec<SubscriptionInfo>> {
-        self.participant_for(id).client_subscriptions(id)
+        let info = |s: &Subscription| SubscriptionInfo {
+            client_id: id.to_owned(),
+            filter: s.filter.to_string(),
+            qos: Options::unpack(s.options).qos,
+            no_local: Options::unpack(s.options).no_local,
+            retain_as_published: Options::unpack(s.options).retain_as_published,
+        };
+        let listed = self.participant_for(id).find_listed_session(id)?;
+        Some(listed.session.subscriptions.iter().filter(|s| !is_marker(&s.filter)).map(info).collect())
     }
 
     /// The filters for which no shard has a route, each with the last node of its session. In a divided cluster they are those of
@@ -220,13 +263,14 @@ impl Replicas {
     }
 
     pub fn kick(&mut self, id: &str) -> bool {
-        self.participant_for_mut(id).kick(id)
+        let replica = self.participant_for_mut(id);
+        let change = replica.find_listed_session(id).map(|_| SessionUpdate::End);
+        replica.propose_offline_change(id, change)
     }
 
     /// Proposes to end these offline sessions. Returns the ids of the sessions for which it has done so.
     pub fn end_offline_sessions(&mut self, ids: &[Arc<str>]) -> Vec<Arc<str>> {
-        let groups = self.groups().iter();
-        groups.filter_map(|group| Some(self.participant_mut(group)?.end_offline_sessions(ids))).flatten().collect()
+        self.participants_mut().flat_map(|participant| participant.end_offline_sessions(ids)).collect()
     }
 
     /// Proposes to remove the waiting wills of banned clients, which the end of their sessions would publish. Returns the wills.
@@ -235,27 +279,51 @@ impl Replicas {
         id: Option<&str>,
         matches: impl Fn(&ClientIdentity<'_>) -> bool,
     ) -> Vec<mqtt::Message> {
-        let groups = self.groups().iter();
-        groups
-            .filter_map(|group| Some(self.participant_mut(group)?.withdraw_banned_wills(id, &matches)))
-            .flatten()
-            .collect()
+        self.participants_mut().flat_map(|participant| participant.withdraw_banned_wills(id, &matches)).collect()
     }
 
     pub fn end_banned_sessions(&mut self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) {
-        for group in self.groups().iter() {
-            self.participant_mut(group)
-                .into_iter()
-                .for_each(|participant| participant.end_banned_sessions(id, &matches));
+        for participant in self.participants_mut() {
+            participant.end_offline_sessions(&participant.banned_ids(id, &matches));
         }
     }
 
     pub fn subscribe_for(&mut self, id: &str, text: &str, wanted: SubscriptionOptions) -> bool {
-        self.participant_for_mut(id).subscribe_for(id, text, wanted)
+        let replica = self.participant_for_mut(id);
+        let Some(listed) = replica.find_listed_session(id).filter(|_| !text.starts_with("$exclusive/")) else {
+            return false;
+        };
+        let Some(filter) = listed.mounted_filter(text).filter(|it| it.len() <= ASSIGNED_BYTES_MAX) else {
+            return false;
+        };
+        let SubscriptionOptions { qos, no_local, retain_as_published, .. } = wanted;
+        let options = Options { qos: qos as u8, no_local, retain_as_published, identifier: 0 }.pack();
+        let (facts, mut bytes) = (&listed.facts, Vec::new());
+        let login = LoginDigest::new(facts.zone, facts.username, facts.tenant.unwrap_or_default().0);
+        let marker = Subscription::from_marker(login.marker(&filter));
+        for new in [marker, Subscription { filter: filter.into(), options, is_exclusive: false }] {
+            codec::put(&mut bytes, &Request::Absent(id, SessionUpdate::Subscribe(new)));
+        }
+        if facts.reader.is_some() || !facts.reader_grant.0.is_empty() {
+            // The stored read rules may deny the new topics. The leader replaces the empty ones.
+            Extension::ReadRules { id, attached_in: listed.session.attached_in, rules: codec::Raw::default() }
+                .encode_into(&mut bytes);
+        }
+        replica.group.propose(ProposalOrigin::Replica, bytes);
+        true
     }
 
     pub fn unsubscribe_for(&mut self, id: &str, text: &str) -> bool {
-        self.participant_for_mut(id).unsubscribe_for(id, text)
+        let replica = self.participant_for_mut(id);
+        let Some(listed) = replica.find_listed_session(id) else { return false };
+        let has = |filter: &String| listed.session.subscriptions.iter().any(|s| *s.filter == **filter);
+        let Some(filter) = listed.mounted_filter(text).filter(has) else { return false };
+        let (markers, mut bytes) = (listed.session.markers().iter().map(|it| &*it.filter), Vec::new());
+        for ended in markers.filter(|it| parse_marker(it).is_some_and(|(_, of)| of == filter)).chain([&*filter]) {
+            codec::put(&mut bytes, &Request::Absent(id, SessionUpdate::Unsubscribe(ended)));
+        }
+        replica.group.propose(ProposalOrigin::Replica, bytes);
+        true
     }
 
     /// Like `Shard::remove_inflight`, for an absent client.
@@ -276,7 +344,7 @@ fn is_listed_by(own: NodeKey, node: NodeKey, mut others: impl Iterator<Item = No
 impl Replica {
     /// True if this node shows, in client lists, the offline sessions that were last connected to `node`.
     fn lists_sessions_of(&self, node: NodeKey) -> bool {
-        if self.session_group() == SessionGroup::UNDIVIDED {
+        if self.session_group == SessionGroup::UNDIVIDED {
             return is_listed_by(self.node, node, self.running.iter().copied());
         }
         self.is_voter() && is_listed_by(self.node, node, self.other_running_voters())
@@ -343,7 +411,7 @@ impl Replica {
     }
 
     fn add_gauges(&self, gauges: &mut Gauges) {
-        if !self.session_group().is_subgroup() {
+        if !self.session_group.is_subgroup() {
             gauges.replicated_routes += self.sessions().filters.unrouted_filter_count() as u64;
         }
         for (_, (sessions, subscriptions)) in
@@ -354,71 +422,9 @@ impl Replica {
         }
     }
 
-    fn index_entry(&self, id: &str) -> Option<(Arc<str>, usize)> {
-        self.find_listed_session(id).map(ListedSession::into_index_entry)
-    }
-
-    fn client(&self, id: &str) -> Option<ClientInfo> {
-        let listed = self.find_listed_session(id)?;
-        let ClientListFields { protocol, mqueue_bytes, mqueue_dropped, .. } = listed.list_fields();
-        let ListedSession { session, facts, disconnected_at, of_groups } = listed;
-        Some(ClientInfo {
-            client_id: id.to_owned(),
-            username: facts.username.map(str::to_owned),
-            protocol,
-            peer: facts.peer,
-            listener: facts.listener_id().to_owned(),
-            zone: facts.zone.to_owned(),
-            mountpoint: facts.mount.to_owned(),
-            grant: None,
-            is_bridge: facts.is_bridge,
-            connected: false,
-            created_at: session.created_at,
-            connected_at: facts.connected_at,
-            disconnected_at,
-            clean_start: facts.clean_start,
-            keepalive: facts.keepalive,
-            expiry_interval: session.rules.expiry,
-            subscriptions: session.subscription_count(),
-            subscriptions_max: 0,
-            inflight: session.queue().window.len(),
-            inflight_max: 0,
-            mqueue_len: (session.queue().backlog.len + of_groups.0) as usize,
-            mqueue_bytes,
-            mqueue_max: session.queue_limits().count_max() as usize,
-            mqueue_dropped,
-            awaiting_rel: session.awaiting_rel.ids.len(),
-            awaiting_rel_max: 0,
-            packets_in: 0,
-            packets_out: 0,
-            messages_in: Default::default(),
-            messages_out: Default::default(),
-            conn: None,
-        })
-    }
-
-    fn client_subscriptions(&self, id: &str) -> Option<Vec<SubscriptionInfo>> {
-        let info = |s: &Subscription| SubscriptionInfo {
-            client_id: id.to_owned(),
-            filter: s.filter.to_string(),
-            qos: Options::unpack(s.options).qos,
-            no_local: Options::unpack(s.options).no_local,
-            retain_as_published: Options::unpack(s.options).retain_as_published,
-        };
-        Some(
-            self.find_listed_session(id)?
-                .session
-                .subscriptions
-                .iter()
-                .filter(|s| !is_marker(&s.filter))
-                .map(info)
-                .collect(),
-        )
-    }
-
     fn routes(&self) -> impl Iterator<Item = (Arc<str>, NodeKey)> + Send + use<> {
         let (pages, own, is_subgroup) =
-            (self.sessions().table.pages.clone(), self.node, self.session_group().is_subgroup());
+            (self.sessions().table.pages.clone(), self.node, self.session_group.is_subgroup());
         let others: Vec<NodeKey> = self.other_running_voters().collect();
         let end = if is_subgroup && !self.is_voter() { 0 } else { pages.slot_end() };
         (0..end).flat_map(move |slot| {
@@ -437,11 +443,6 @@ impl Replica {
         let members = self.sessions().filters.groups.get(key).into_iter().flat_map(|all| &all.detached);
         let listed = members.filter_map(|member| self.listed_session_at(member.session()));
         listed.take(limit).map(|listed| (listed.session.id.to_string(), false)).collect()
-    }
-
-    fn kick(&mut self, id: &str) -> bool {
-        let change = self.find_listed_session(id).map(|_| SessionUpdate::End);
-        self.propose_offline_change(id, change)
     }
 
     fn end_offline_sessions(&mut self, ids: &[Arc<str>]) -> Vec<Arc<str>> {
@@ -470,52 +471,12 @@ impl Replica {
         wills
     }
 
-    fn end_banned_sessions(&mut self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) {
-        self.end_offline_sessions(&self.banned_ids(id, matches));
-    }
-
     fn banned_ids(&self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) -> Vec<Arc<str>> {
         let all = id.is_none().then(|| 0..self.sessions().table.pages.slot_end());
         let listed = all.into_iter().flatten().filter_map(|slot| self.listed_session_at(slot));
         let listed = listed.chain(id.and_then(|id| self.find_listed_session(id)));
         let banned = listed.filter(|listed| listed.facts.can_be_banned && matches(&listed.list_fields().identity));
         banned.map(|listed| listed.into_index_entry().0).collect()
-    }
-
-    fn subscribe_for(&mut self, id: &str, text: &str, wanted: SubscriptionOptions) -> bool {
-        let Some(listed) = self.find_listed_session(id).filter(|_| !text.starts_with("$exclusive/")) else {
-            return false;
-        };
-        let Some(filter) = listed.mounted_filter(text).filter(|it| it.len() <= ASSIGNED_BYTES_MAX) else {
-            return false;
-        };
-        let SubscriptionOptions { qos, no_local, retain_as_published, .. } = wanted;
-        let options = Options { qos: qos as u8, no_local, retain_as_published, identifier: 0 }.pack();
-        let (facts, mut bytes) = (&listed.facts, Vec::new());
-        let login = LoginDigest::new(facts.zone, facts.username, facts.tenant.unwrap_or_default().0);
-        let marker = Subscription::from_marker(login.marker(&filter));
-        for new in [marker, Subscription { filter: filter.into(), options, is_exclusive: false }] {
-            codec::put(&mut bytes, &Request::Absent(id, SessionUpdate::Subscribe(new)));
-        }
-        if facts.reader.is_some() || !facts.reader_grant.0.is_empty() {
-            // The stored read rules may deny the new topics. The leader replaces the empty ones.
-            Extension::ReadRules { id, attached_in: listed.session.attached_in, rules: codec::Raw::default() }
-                .encode_into(&mut bytes);
-        }
-        self.group.propose(ProposalOrigin::Replica, bytes);
-        true
-    }
-
-    fn unsubscribe_for(&mut self, id: &str, text: &str) -> bool {
-        let Some(listed) = self.find_listed_session(id) else { return false };
-        let has = |filter: &String| listed.session.subscriptions.iter().any(|s| *s.filter == **filter);
-        let Some(filter) = listed.mounted_filter(text).filter(has) else { return false };
-        let (markers, mut bytes) = (listed.session.markers().iter().map(|it| &*it.filter), Vec::new());
-        for ended in markers.filter(|it| parse_marker(it).is_some_and(|(_, of)| of == filter)).chain([&*filter]) {
-            codec::put(&mut bytes, &Request::Absent(id, SessionUpdate::Unsubscribe(ended)));
-        }
-        self.group.propose(ProposalOrigin::Replica, bytes);
-        true
     }
 
     fn propose_offline_change(&mut self, id: &str, change: Option<SessionUpdate<'_>>) -> bool {

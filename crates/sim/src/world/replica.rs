@@ -109,11 +109,8 @@ impl World {
             }
             let batches = std::iter::from_fn(|| process.workers[shard].shard.take_batch(mqtt::Now(now.at)));
             let batches = Vec::from_iter(batches);
-            let numbered = batches.iter().filter(|batch| batch.number() > 0);
-            process.workers[shard]
-                .io
-                .unconfirmed
-                .extend(numbered.map(|batch| (batch.group(), batch.number(), self.now)));
+            let numbered = batches.iter().filter(|batch| batch.number > 0);
+            process.workers[shard].io.unconfirmed.extend(numbered.map(|batch| (batch.group, batch.number, self.now)));
             for batch in batches {
                 match shard {
                     0 => self.replica_message(host, ReplicaMessage::Batch(batch)),

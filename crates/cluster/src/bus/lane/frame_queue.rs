@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::wire::Reader;
+use crate::wire::ByteReader;
 
 /// A chunk takes further frames up to this size.
 const CHUNK_BYTES: usize = 128 * 1024;
@@ -53,7 +53,7 @@ impl FrameQueue {
     #[inline]
     pub fn frame_end(&self, at: u64) -> u64 {
         let chunk = if at >= self.open.start { &self.open } else { &self.closed[self.chunk_index_at(at)] };
-        Reader(chunk.bytes_from(at)).u32().map_or(at, |length| at + 4 + u64::from(length))
+        ByteReader(chunk.bytes_from(at)).u32().map_or(at, |length| at + 4 + u64::from(length))
     }
 
     /// The bytes in a range of positions, as non-empty slices.
@@ -71,7 +71,7 @@ impl FrameQueue {
     /// Kind and body of the frame that begins at `at`, and of all later ones.
     pub fn frames(&self, at: u64) -> impl Iterator<Item = (u8, [&[u8]; 2])> {
         self.chunks_from(at).flat_map(move |chunk| {
-            let mut reader = Reader(chunk.bytes_from(at));
+            let mut reader = ByteReader(chunk.bytes_from(at));
             std::iter::from_fn(move || {
                 let length = reader.u32()? as usize;
                 let copied = reader.take(length.min(reader.0.len()))?;
