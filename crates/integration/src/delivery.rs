@@ -32,13 +32,13 @@ mod trace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use broker::replica::{BufferOperation, BufferSelector};
 use futures_util::future::OptionFuture;
-use node::{Node, SinkBuffersHandle};
+use node::Node;
 use parking_lot::Mutex;
 use platform::Clock;
 use tokio::task::JoinHandle;
@@ -58,7 +58,7 @@ use options::QueueSetup;
 pub use options::{MEMORY_BYTES_DEFAULT, OnFailure, QueueOptions, Storage};
 pub use pipeline::{DELAY_BOUNDS_MS, DeadLetter, KeyOrdering, Outcome, Record, SinkLimits, order_key};
 pub use queue::Queue;
-use queue::{Phase, SharedQueue};
+use queue::{Common, Phase, SharedQueue};
 pub use relay::{RelayAnswer, RelayPart, RelayedOutcome};
 use replicated::task::ConsumerTask;
 pub use sink::{ProbeResult, Sink};
@@ -87,17 +87,6 @@ struct Inner {
     peers: Option<Arc<Peers>>,
     /// The gate of each resource, by resource id. A gate keeps a client's events in order across the queues of the resource.
     gates: Mutex<BTreeMap<String, Weak<OrderingGate>>>,
-}
-
-/// What all queues of a node have in common.
-#[derive(Default)]
-struct Common {
-    log: Option<SinkBuffersHandle>,
-    /// Whether sending is paused. See [`Delivery::pause`].
-    is_paused: AtomicBool,
-    /// Has a further reference for each [`HandOver`].
-    hand_overs: Arc<()>,
-    trace: RecordTrace,
 }
 
 impl Delivery {

@@ -8,13 +8,14 @@ use std::time::Duration;
 use broker::replica::{Buffer, DeadLetterQuery, RecordTrigger, Records};
 use broker::{BackpressureLookup, DropReason};
 use mqtt::{Epoch, QoS};
-use node::AckHold;
+use node::{AckHold, SinkBuffersHandle};
 use parking_lot::Mutex;
 use pipeline::{BUFFER_FULL, DeadLetter, Outcome, Pipeline, Record, StampReader, Stats, format};
 use platform::Clock;
 use tokio::sync::{Notify, oneshot, watch};
 
 use super::gate::{OrderingGate, stamp_of};
+use super::hand_over;
 use super::holds::Hold;
 use super::inbox::Inbox;
 use super::letters::StoredLetters;
@@ -22,7 +23,7 @@ use super::metrics::{QueueMetrics, age_ms};
 use super::options::{QueueOptions, QueueSetup, Storage, UNWRITTEN_BYTES_MAX};
 use super::relay::{Reassembly, RelayAnswer, RelayPart};
 use super::replicated::ReplicatedState;
-use super::{Common, hand_over};
+use super::trace::RecordTrace;
 
 pub(super) const CLOSED: &str = "the buffer was closed";
 /// Time for a closed queue to send its last records and to remove its files.
@@ -329,6 +330,17 @@ impl Drop for QueueOwner {
     fn drop(&mut self) {
         self.advance_phase(Phase::Closing);
     }
+}
+
+/// The state that all queues of a node have in common.
+#[derive(Default)]
+pub(super) struct Common {
+    pub log: Option<SinkBuffersHandle>,
+    /// Whether sending is paused. See [`super::Delivery::pause`].
+    pub is_paused: AtomicBool,
+    /// Has a further reference for each [`super::HandOver`].
+    pub hand_overs: Arc<()>,
+    pub trace: RecordTrace,
 }
 
 /// The state that the handles of a queue share with its tasks. Locks must be taken in the order of the fields.
