@@ -19,41 +19,26 @@
 //!
 //! The answer to each command but `note` is one line that begins with `ok` or `failed`. Violations go to standard error.
 
-mod balancer;
-mod ballast;
-mod changing;
-mod checker;
-mod client;
-mod history;
-mod publisher;
-mod sink;
-mod subscriber;
-mod wills;
 mod workload;
 
-use std::net::SocketAddr;
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
-use std::{io, thread};
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+use std::time::Duration;
 
 use crate::Fallible;
-pub(crate) use balancer::is_ready;
-use balancer::{Balancer, Node};
-use ballast::Ballast;
-use changing::ChangingSubscriber;
-use checker::{Checker, Event, Rule, Violation};
-use history::History;
-use publisher::Publisher;
-use subscriber::Subscriber;
-use workload::{ARCHIVE, BALLAST, BULK, BULK_PUBLISHER, CHANGING, PUBLISHERS, SUBSCRIBERS};
+use crate::devices::{Counts, Findings, Fleet, Ledger, Order, Roaming, Setup};
+use workload::{PUBLISHERS, WILLS, Workload};
 
 /// A healthy cluster must make progress within this time.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(30);
 /// Time to wait for duplicates after the last expected message.
 const QUIET: Duration = Duration::from_secs(1);
-const BULK_INTERVAL: Duration = Duration::from_millis(2);
-const EXAMPLES_MAX: usize = 5;
+const API_PORT: u16 = 8081;
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) struct Options<'a> {
     pub nodes: Vec<SocketAddr>,
@@ -71,182 +56,135 @@ pub(crate) struct Options<'a> {
     pub history: &'a Path,
 }
 
-/// State that all clients share.
-struct Run {
-    balancer: Balancer,
-    seed: u64,
-    history: History,
-    stays: AtomicBool,
-    is_archive_away: AtomicBool,
-    /// Large messages that are yet to be published.
-    bulk_left: AtomicUsize,
-    /// Clients keep their connections, because a reconnect would hide a connection that is stuck.
-    is_settling: AtomicBool,
-    is_publishing: AtomicBool,
-    is_over: AtomicBool,
+struct Run<'a> {
+    nodes: &'a [SocketAddr],
+    fleet: &'a Fleet,
+    workload: &'a Workload,
+    stays: bool,
+    /// The archive, while it has to stay away.
+    absent: Option<usize>,
 }
 
 /// Runs the clients until `finish` or the first violation.
 pub(crate) fn run(options: &Options<'_>) -> Fallible<()> {
-    let checker = if options.has_archive { Checker::with_archive() } else { Checker::default() };
-    let checker = if options.sink.is_some() { checker.with_sink() } else { checker };
-    let run = &Run {
-        balancer: Balancer::new(&options.nodes),
-        seed: options.seed,
-        history: History::create(options.history, checker)?,
-        stays: AtomicBool::new(options.stays),
-        is_archive_away: AtomicBool::new(false),
-        bulk_left: AtomicUsize::new(0),
-        is_settling: AtomicBool::new(true),
-        is_publishing: AtomicBool::new(false),
-        is_over: AtomicBool::new(false),
-    };
-    run.balancer.follows_ready.store(options.follows_ready, Ordering::Relaxed);
-    let interval = Duration::from_secs_f64(PUBLISHERS.len() as f64 / options.rate.max(1) as f64);
-    thread::scope(|scope| {
-        for node in run.balancer.nodes.iter().filter(|_| options.follows_ready) {
-            let changed = |is_ready| run.history.note("balancer", &format!("{} ready: {is_ready}", node.address));
-            scope.spawn(move || node.watch(&run.is_over, changed));
-        }
-        for (index, spec) in SUBSCRIBERS[..CHANGING].iter().enumerate() {
-            scope.spawn(move || client::run(run, &spec.login, &mut Subscriber::new(index)));
-        }
-        scope.spawn(|| client::run(run, &SUBSCRIBERS[CHANGING].login, &mut ChangingSubscriber::new(run.seed)));
-        for (index, spec) in PUBLISHERS.iter().enumerate() {
-            scope.spawn(move || client::run(run, &spec.login, &mut Publisher::new(index, interval)));
-        }
-        if let Some(address) = options.sink {
-            scope.spawn(move || sink::run(&run.history, &run.is_over, address));
-        }
-        if options.has_ballast {
-            scope.spawn(|| client::run(run, &BALLAST, &mut Ballast::default()));
-        }
-        if options.has_archive {
-            scope.spawn(|| client::run(run, &SUBSCRIBERS[ARCHIVE].login, &mut Subscriber::new(ARCHIVE)));
-            scope.spawn(|| client::run(run, &BULK_PUBLISHER.login, &mut Publisher::new(BULK, BULK_INTERVAL)));
-        }
-        scope.spawn(|| wills::run(run));
-        let outcome = run.serve_commands();
-        run.is_over.store(true, Ordering::Relaxed);
-        outcome
-    })
+    let setup = Setup { addresses: options.nodes.clone(), seed: options.seed, is_traced: true, ..Setup::default() };
+    let fleet = &Fleet::new(setup, PROGRESS_LIMIT);
+    fleet.lock().history = Some(BufWriter::new(File::create(options.history)?));
+    fleet.steer(|steering| steering.follows_ready = options.follows_ready)?;
+    let workload = &Workload::new(&mut fleet.lock(), options)?;
+    let apis = options.nodes.iter().filter(|_| options.follows_ready).map(|node| (node.ip(), API_PORT).into());
+    let mut jobs = fleet.health_checks(apis, CHECK_INTERVAL);
+    jobs.extend(workload.jobs(fleet, options));
+    let mut run = Run { nodes: &options.nodes, fleet, workload, stays: options.stays, absent: None };
+    fleet.during(jobs, || run.serve_commands())
 }
 
-impl Run {
-    fn serve_commands(&self) -> Fallible<()> {
-        if !self.wait_for(Checker::unsubscribed).is_empty() {
-            return Err("the subscribers could not subscribe".into());
-        }
-        self.is_publishing.store(true, Ordering::Relaxed);
+impl Run<'_> {
+    fn serve_commands(&mut self) -> Fallible<()> {
+        self.roam(Roaming::Reluctantly)?;
+        self.fleet.require("the subscribers", |findings| {
+            self.workload.find_unsubscribed(&self.fleet.lock().ledger, findings)
+        })?;
+        self.workload.is_publishing.store(true, Relaxed);
         for line in io::stdin().lines() {
             let line = line?;
-            self.history.note("run", &line);
+            self.fleet.lock().note("run", format_args!("{line}"));
             match line.split_once(' ').unwrap_or((&line, "")) {
-                ("settle", "") => self.answer(self.settle())?,
-                ("finish", "") => return self.answer(self.finish()),
-                ("note", _) => self.history.flush()?,
+                ("settle", "") => self.answer(self.settle()?)?,
+                ("finish", "") => return self.answer(self.finish()?),
+                ("note", _) => self.flush()?,
                 (verb, argument) => {
-                    self.steer(verb, argument)?;
-                    self.answer(Vec::new())?;
+                    self.follow(verb, argument)?;
+                    // All generators have the command before the script goes on.
+                    self.roam(Roaming::Freely)?;
+                    self.answer(Findings::default())?;
                 }
             }
-            self.is_settling.store(false, Ordering::Relaxed);
+            self.roam(Roaming::Freely)?;
         }
         Err("the input ended before `finish`".into())
     }
 
+    fn roam(&self, roaming: Roaming) -> Fallible<()> {
+        self.fleet.steer(|steering| steering.roaming = if self.stays { Roaming::Never } else { roaming })
+    }
+
     /// Carries out a command that changes the clients, or the promises to them.
-    fn steer(&self, verb: &str, argument: &str) -> Fallible<()> {
-        let archive = SUBSCRIBERS[ARCHIVE].login.client_id;
+    fn follow(&mut self, verb: &str, argument: &str) -> Fallible<()> {
+        let node = || -> Fallible<usize> {
+            let host: IpAddr = argument.parse()?;
+            Ok(self
+                .nodes
+                .iter()
+                .position(|node| node.ip() == host)
+                .ok_or_else(|| format!("{host} is not in --host"))?)
+        };
+        let (roster, archive) = (&mut *self.fleet.lock(), self.workload.archive.ok_or("there is no --archive"));
         match (verb, argument) {
-            ("drain" | "admit", _) => self.node(argument)?.is_drained.store(verb == "drain", Ordering::Relaxed),
-            ("ready", "on" | "off") => self.balancer.follows_ready.store(argument == "on", Ordering::Relaxed),
-            ("move", "") => self.stays.store(false, Ordering::Relaxed),
-            ("archive", "away" | "back") => self.is_archive_away.store(argument == "away", Ordering::Relaxed),
-            ("bulk", _) => self.bulk_left.store(argument.parse()?, Ordering::Relaxed),
-            ("dropped", _) => self.history.record(archive, Event::Dropped(argument.parse()?)),
-            ("repeats", "on" | "off") => self.history.record("run", Event::Repeats(argument == "on")),
-            ("split", "on" | "off") => self.history.record("run", Event::Split(argument == "on")),
-            ("divided", "") => self.history.record("run", Event::Divided),
-            ("lost", _) => {
-                for client_id in self.balancer.clients_of(self.node(argument)?) {
-                    self.history.record(client_id, Event::Stranded);
-                }
+            ("drain" | "admit", _) => roster.steering.nodes[node()?].is_drained = verb == "drain",
+            ("ready", "on" | "off") => roster.steering.follows_ready = argument == "on",
+            ("move", "") => self.stays = false,
+            ("archive", "away" | "back") => {
+                self.absent = (argument == "away").then_some(archive?);
+                roster.order(archive?, if argument == "away" { Order::Leave } else { Order::Come });
             }
+            ("bulk", _) => self.workload.bulk_left.store(argument.parse()?, Relaxed),
+            ("dropped", _) => roster.ledger.accounts[archive?].may_lack = argument.parse()?,
+            ("repeats", "on" | "off") => roster.ledger.allow_repeats(argument == "on"),
+            ("split", "on" | "off") => roster.ledger.is_split = argument == "on",
+            ("divided", "") => roster.ledger.is_divided = true,
+            ("lost", _) => roster.lose(node()?),
             _ => return Err(format!("unknown command: {verb} {argument}").into()),
         }
         Ok(())
     }
 
-    fn node(&self, host: &str) -> Fallible<&Node> {
-        Ok(self.balancer.node(host.parse()?).ok_or_else(|| format!("{host} is not in --host"))?)
+    fn settle(&self) -> Fallible<Findings> {
+        self.roam(Roaming::Reluctantly)?;
+        let mut findings = self.wait("large messages", |_, findings| {
+            (0..self.workload.bulk_left.load(Relaxed)).for_each(|_| findings.stall(|| "one is not published".into()));
+        });
+        let before = self.fleet.lock().ledger.mark(0..PUBLISHERS);
+        findings.merge(self.wait("the clients", |ledger, findings| {
+            ledger.find_stalled(&before, findings);
+            self.workload.find_unsubscribed(ledger, findings);
+        }));
+        self.fleet.lock().ledger.excuse_stranded();
+        let after = self.fleet.lock().ledger.mark(0..WILLS);
+        findings.merge(self.wait("messages", |ledger, findings| ledger.find_missing(&after, self.absent, findings)));
+        Ok(findings)
     }
 
-    fn settle(&self) -> Vec<Violation> {
-        self.is_settling.store(true, Ordering::Relaxed);
-        let mut violations = self.wait_for_bulk();
-        let before = self.history.check(Checker::mark);
-        violations.extend(self.wait_for(|checker| [checker.stalled(&before), checker.unsubscribed()].concat()));
-        self.history.record("run", Event::Recovered);
-        let mut after = self.history.check(Checker::mark).without_wills();
-        if self.is_archive_away.load(Ordering::Relaxed) {
-            after = after.without_archive();
+    fn finish(&self) -> Fallible<Findings> {
+        let findings = self.settle()?;
+        if findings.total() > 0 {
+            return Ok(findings);
         }
-        violations.extend(self.wait_for(|checker| checker.missing(&after)));
-        violations
-    }
-
-    /// Waits until all large messages are published, as long as their number falls.
-    fn wait_for_bulk(&self) -> Vec<Violation> {
-        let left = || self.bulk_left.load(Ordering::Relaxed);
-        while let before @ 1.. = left() {
-            let evidence = format!("{before} large messages are not published");
-            let stall = Violation { rule: Rule::NoProgress, evidence };
-            let violations = self.wait_for(|_| Vec::from_iter((left() == before).then(|| stall.clone())));
-            if !violations.is_empty() {
-                return violations;
-            }
-        }
-        Vec::new()
-    }
-
-    fn finish(&self) -> Vec<Violation> {
-        let violations = self.settle();
-        if !violations.is_empty() {
-            return violations;
-        }
-        self.is_publishing.store(false, Ordering::Relaxed);
+        self.workload.is_publishing.store(false, Relaxed);
         thread::sleep(QUIET);
-        self.wait_for(|checker| checker.missing(&checker.mark()))
+        Ok(self.wait("wills", |ledger, findings| ledger.find_missing(&ledger.mark(0..WILLS + 1), None, findings)))
     }
 
-    /// Waits until a check finds nothing. Returns its findings if they have not become fewer for [`PROGRESS_LIMIT`].
-    fn wait_for(&self, check: impl Fn(&Checker) -> Vec<Violation>) -> Vec<Violation> {
-        let (mut fewest, mut since) = (usize::MAX, Instant::now());
-        loop {
-            let violations = self.history.check(&check);
-            if violations.len() < fewest {
-                (fewest, since) = (violations.len(), Instant::now());
-            }
-            if violations.is_empty() || since.elapsed() > PROGRESS_LIMIT {
-                return violations;
-            }
-            thread::sleep(Duration::from_millis(100));
-        }
+    fn wait(&self, what: &str, check: impl Fn(&Ledger, &mut Findings)) -> Findings {
+        self.fleet.wait(what, PROGRESS_LIMIT, |findings| check(&self.fleet.lock().ledger, findings))
     }
 
-    fn answer(&self, mut violations: Vec<Violation>) -> Fallible<()> {
-        violations.extend(self.history.check(Checker::violations));
-        self.history.flush()?;
-        violations.sort_by_key(|violation| violation.rule);
-        for same in violations.chunk_by(|a, b| a.rule == b.rule) {
-            eprintln!("VIOLATION {:?}, {} times:", same[0].rule, same.len());
-            for violation in same.iter().take(EXAMPLES_MAX) {
-                eprintln!("  {}", violation.evidence);
-            }
-        }
-        let verdict = if violations.is_empty() { "ok" } else { "failed" };
-        println!("{verdict} {}", self.history.check(Checker::summary));
-        if violations.is_empty() { Ok(()) } else { Err(format!("{} violations", violations.len()).into()) }
+    fn flush(&self) -> io::Result<()> {
+        self.fleet.lock().history.iter_mut().try_for_each(Write::flush)
+    }
+
+    fn answer(&self, mut findings: Findings) -> Fallible<()> {
+        self.flush()?;
+        let ledger = &self.fleet.lock().ledger;
+        findings.merge(ledger.violations());
+        let Counts { acknowledged, refused, published, delivered, late, resumed, changes, .. } = ledger.counts;
+        let repeated = ledger.repeated();
+        println!(
+            "{} {acknowledged} acknowledged, {} of them wills, {refused} refused, {published} published; {delivered} deliveries \
+             ({repeated} repeated, {late} late); {resumed} sessions resumed; {changes} changes of a subscription",
+            if findings.total() == 0 { "ok" } else { "failed" },
+            ledger.acknowledged(WILLS),
+        );
+        if findings.total() == 0 { Ok(()) } else { Err(format!("VIOLATIONS:\n{findings}").into()) }
     }
 }

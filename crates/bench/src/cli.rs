@@ -17,8 +17,8 @@ use crate::stream::Layers;
 use crate::tool::{self, Kind, Login, Output, Plan};
 use crate::wire::Version;
 use crate::{
-    Fallible, chaos, compare, durable, gateways, operations, process, relay, rules, shipped, sinks, soak, streams,
-    tables, tenants, tls, transports, views,
+    Fallible, chaos, compare, devices, durable, gateways, operations, process, relay, rules, shipped, sinks, soak,
+    streams, tables, tenants, tls, transports, views,
 };
 use commands::command;
 
@@ -47,7 +47,7 @@ pub fn main() -> ExitCode {
         Some(("operations", m)) => run_parts(m, operations::PARTS),
         Some(("devices", m)) => run_devices(m),
         Some(("fleet", m)) => run_fleet(m),
-        Some(("fleet-part", m)) => run_fleet_part(m),
+        Some(("fleet-part", _)) => devices::run_generator(),
         Some(("sinks", m)) => run_parts(m, sinks::PARTS),
         Some(("gateways", m)) => run_parts(m, gateways::PARTS),
         Some(("tenants", m)) => run_parts(m, tenants::PARTS),
@@ -252,9 +252,9 @@ fn run_devices(m: &ArgMatches) -> Fallible<()> {
         connected: number(m, "count").try_into()?,
         absent: number(m, "absent").try_into()?,
         rate: number(m, "rate").try_into()?,
-        patience: Duration::from_secs(number(m, "patience")),
+        ..operations::Plan::default()
     };
-    operations::follow_input(&plan, hosts(m)?)
+    operations::follow_input(&plan, hosts(m)?, Duration::from_secs(number(m, "patience")))
 }
 
 fn run_fleet(m: &ArgMatches) -> Fallible<()> {
@@ -268,11 +268,6 @@ fn run_fleet(m: &ArgMatches) -> Fallible<()> {
         dir: path(m, "dir")?,
         out: text(m, "out").unwrap_or_default().into(),
     })
-}
-
-fn run_fleet_part(m: &ArgMatches) -> Fallible<()> {
-    let devices = number(m, "first").try_into()?..number(m, "end").try_into()?;
-    soak::run_generator(number(m, "part").try_into()?, devices, Duration::from_secs(number(m, "interval")), hosts(m)?)
 }
 
 fn run_chaos(m: &ArgMatches) -> Fallible<()> {

@@ -15,6 +15,7 @@ use crate::wire::{Packet, Version, split};
 
 /// Empty output buffers that are kept for reuse.
 const SPARE_BUFFERS: usize = 256;
+pub(crate) const NOT_MQTT: &str = "the broker sent something that is not MQTT";
 
 /// Reacts to the events of all connections. [`Connections::dial`] returns the id of a connection. After `closed` the id may be
 /// used again.
@@ -196,6 +197,13 @@ impl Connections {
         }
     }
 
+    /// Closes a connection at once. `closed` is not called for it.
+    pub fn abort(&mut self, id: usize) {
+        let Some(connection) = self.connections.get_mut(id).and_then(Option::take) else { return };
+        self.closed_ids.push(id);
+        self.open -= usize::from(connection.state != State::Dialing);
+    }
+
     /// Sends all output, waits up to `wait` for the network, and handles the input. Returns the number of connections with input.
     pub fn turn(&mut self, events: &mut Events, wait: Duration, callbacks: &mut impl Callbacks) -> io::Result<usize> {
         self.flush(callbacks);
@@ -252,13 +260,9 @@ impl Connections {
     }
 
     fn end(&mut self, id: usize, callbacks: &mut impl Callbacks, why: &str) {
-        let Some(connection) = self.connections.get_mut(id).and_then(Option::take) else { return };
-        self.closed_ids.push(id);
-        if connection.state != State::Dialing {
-            self.open -= 1;
-        }
-        let was_closing = connection.state == State::Closing;
-        drop(connection);
+        let Some(Some(Connection { state, .. })) = self.connections.get(id) else { return };
+        let was_closing = *state == State::Closing;
+        self.abort(id);
         if !was_closing {
             callbacks.closed(self, id, why);
         }
@@ -333,7 +337,7 @@ impl Connections {
                     used += length;
                 }
                 Ok(None) => break,
-                Err(_) => failure = Some("the broker sent something that is not MQTT".to_owned()),
+                Err(_) => failure = Some(NOT_MQTT.to_owned()),
             }
         }
         let rest = self.read_buffers.take_back(input, used);

@@ -9,6 +9,7 @@ pub mod cli;
 pub mod compare;
 pub mod connections;
 pub mod contender;
+mod devices;
 mod dice;
 mod disk;
 mod durable;

@@ -1,16 +1,13 @@
 //! Measures upgrades, stops, drains and changes of settings in a cluster with clients. `docs/dev/benchmarks/operations.md` has the method.
 
 mod changes;
-mod devices;
 mod haproxy;
-mod ledger;
 mod nodes;
 mod population;
 mod stops;
 
 use crate::durable::{Kind, Part};
-pub(crate) use devices::Plan;
-pub(crate) use population::follow_input;
+pub(crate) use population::{Plan, follow_input};
 use stops::Steering::{HealthCheck, Weights};
 
 pub(crate) const PARTS: &[(&str, Part)] = &[

@@ -1,81 +1,66 @@
 //! A fleet of devices on seven nodes, through an upgrade and faults. `docs/dev/benchmarks/fleet.md` has the method.
 
-mod balancer;
-mod checks;
-mod device;
+mod clients;
 mod events;
-mod generator;
-mod ledger;
 mod levels;
-mod messages;
 mod nodes;
-mod plan;
-mod processes;
-mod progress;
-mod reports;
+mod run;
 mod sampler;
 mod samples;
-mod services;
 
 use std::time::Duration;
-use std::{fs, thread};
 
+use crate::devices::{DEVICES_PER_GENERATOR, share};
 use crate::sinks::{Server, System};
 use crate::{Fallible, process};
-pub(crate) use generator::run as run_generator;
+use clients::Clients;
 use nodes::Nodes;
-pub(crate) use plan::Plan;
-use progress::Progress;
+pub(crate) use run::Plan;
+use run::{NODES, Run};
 
 /// Files that a node keeps for other uses than devices.
 const RESERVED_FILES: usize = 1_100;
 /// A shorter quiet phase shows no trend.
 const TREND_MIN: Duration = Duration::from_secs(120);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) fn run(plan: &Plan) -> Fallible<()> {
-    let files = (balancer::share(plan.devices) + RESERVED_FILES).max(plan.devices / plan.generators() + 100);
+    let files = (share(plan.devices, NODES) + RESERVED_FILES).max(DEVICES_PER_GENERATOR.min(plan.devices / 2) + 100);
     if files as u64 > process::raise_files_max() {
         return Err(format!("{} devices need {files} open files for a process (ulimit -Hn)", plan.devices).into());
     }
-    fs::create_dir_all(&plan.out)?;
-    let progress = Progress::new(plan)?;
     let database = Server::create(System::Postgres, &plan.dir)?;
-    let mut nodes = Nodes::spawn(&progress)?;
-    thread::scope(|scope| {
-        let _end = progress.end_on_drop();
-        let outcome = nodes.form(&database).and_then(|()| {
-            let generators = processes::start(scope, &progress, &nodes.cluster)?;
-            sampler::start(scope, &progress, &nodes.cluster, generators);
-            services::start(scope, &progress, &nodes.cluster, database.address());
-            events::play(&progress, &mut nodes)
-        });
-        progress.record(outcome);
+    let cluster = nodes::spawn(plan)?;
+    let run = &Run::new(plan, &cluster)?;
+    let mut nodes = Nodes { cluster, run };
+    let outcome = nodes.form(&database).and_then(|()| {
+        let clients = Clients::new(run)?;
+        let mut jobs = run.fleet.health_checks(nodes.apis(), CHECK_INTERVAL);
+        jobs.extend(clients.jobs(database.address())?);
+        jobs.push(sampler::job(run, &nodes.cluster));
+        run.fleet.during(jobs, || events::play(&mut nodes, &clients))
     });
-    progress.record(nodes.save_logs());
-    conclude(&progress)
+    // The manual plans twice the size of a stream.
+    let stream = 2.0 * outcome.as_ref().unwrap_or(&0.0);
+    run.record(outcome.map(drop));
+    run.record(nodes.save_logs());
+    conclude(run, stream)
 }
 
-fn conclude(progress: &Progress<'_>) -> Fallible<()> {
-    let timeline = progress.state().timeline.clone();
-    progress.record(timeline.write(&progress.plan.out));
-    let (totals, wrong) = {
-        let ledger = &progress.state().ledger;
-        (ledger.totals(), ledger.violations())
-    };
-    progress.say(&totals);
-    wrong.iter().for_each(|fault| progress.fail(fault));
+fn conclude(run: &Run<'_>, stream: f64) -> Fallible<()> {
+    let (timeline, violations) = (run.state().timeline.clone(), run.fleet.lock().ledger.violations());
+    run.record(timeline.write(&run.plan.out));
+    violations.to_string().lines().for_each(|fault| run.fail(fault));
     if let quiet @ [first, .., last] = timeline.quiet_samples() {
-        progress.say(&levels::table(quiet));
-        // The manual plans twice the size of a stream.
-        let stream = 2.0 * progress.state().stream_megabytes;
-        levels::excesses(quiet, stream).iter().for_each(|fault| progress.fail(fault));
+        run.say(&levels::table(quiet));
+        levels::excesses(quiet, stream).iter().for_each(|fault| run.fail(fault));
         if last.at - first.at >= TREND_MIN.as_secs_f64() {
-            levels::growths(quiet, stream).iter().for_each(|fault| progress.fail(fault));
+            levels::growths(quiet, stream).iter().for_each(|fault| run.fail(fault));
         } else {
-            progress.say("the quiet phase is too short to show whether latency, memory and disk level off");
+            run.say("the quiet phase is too short to show whether latency, memory and disk level off");
         }
     }
-    progress.say(&format!("samples, plots and logs are in {}", progress.plan.out.display()));
-    let faults = progress.state().faults.join("\nFAILED: ");
+    run.say(&format!("samples, plots and logs are in {}", run.plan.out.display()));
+    let faults = run.state().faults.join("\nFAILED: ");
     if faults.is_empty() { Ok(()) } else { Err(format!("FAILED: {faults}").into()) }
 }

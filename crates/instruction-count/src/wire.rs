@@ -65,7 +65,7 @@ pub struct Will<'a> {
 }
 
 /// A packet from the broker.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Packet<'a> {
     /// The answer to CONNECT.
     ConnAck {

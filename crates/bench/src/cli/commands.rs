@@ -122,7 +122,7 @@ pub(super) fn command() -> Command {
         .subcommand(operations_command())
         .subcommand(devices_command())
         .subcommand(fleet_command())
-        .subcommand(fleet_part_command())
+        .subcommand(Command::new("fleet-part").about("A process with some devices of a fleet").hide(true))
 }
 
 fn part_names(parts: &[(&'static str, durable::Part)]) -> Vec<&'static str> {
@@ -250,7 +250,7 @@ fn devices_command() -> Command {
         .arg(option("count", None, "300", "connected clients").value_parser(value_parser!(u64).range(2..)))
         .arg(number_option(option("absent", None, "60", "further clients, which return at the end")))
         .arg(number_option(option("rate", None, "200", "messages a second of all clients")))
-        .arg(number_option(option("patience", None, "60", "seconds that each wait may take")))
+        .arg(number_option(option("patience", None, "60", "seconds that each wait may take without progress")))
         .arg(option("prefix", None, "", "start of client ids and topics; each run needs a new one"))
 }
 
@@ -266,12 +266,6 @@ fn fleet_command() -> Command {
         .arg(option("set", None, "", "KEY=VALUE for emqx.conf").num_args(1..).action(ArgAction::Append))
         .arg(option("dir", None, "/var/tmp", "a directory for the data of the servers"))
         .arg(option("out", None, "", "the directory for samples, plots and logs").required(true))
-}
-
-/// The processes that `fleet` starts.
-fn fleet_part_command() -> Command {
-    let numbers = ["part", "first", "end", "interval"].map(|name| number_option(option(name, None, "1", "")));
-    Command::new("fleet-part").hide(true).arg(option("host", None, "", "").required(true)).args(numbers)
 }
 
 fn durable_command() -> Command {

@@ -4,13 +4,12 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::devices::Devices;
-use super::nodes::{NODES, plan, setup};
-use super::population::Population;
+use super::nodes::{NODES, PATIENCE, plan, setup};
+use super::population::{Plan, Population};
 use crate::Fallible;
 use crate::durable::{Cluster, Kind, Options, await_packets, median, open, retry};
 use crate::fleet::ClientSpec;
-use crate::wire::{Packet, Version};
+use crate::wire::Packet;
 
 /// A setting of the zone of all devices, whose effect a probe can see.
 const KEY: &str = "zone.external.max_clientid_len";
@@ -19,15 +18,15 @@ const CHANGES: usize = 9;
 
 pub(super) fn latency(options: &Options, kind: Kind) -> Fallible<()> {
     let cluster = Cluster::start(options, &setup(options, kind))?;
-    let group = |prefix, sizes| Devices::new(plan(options, prefix, sizes), Version::V5, cluster.addresses());
-    let (mut others, mut drained) = (group("others", [1_000, 0, 1_000])?, group("drained", [3_333, 1_000, 500])?);
-    others.direct(1..NODES);
-    drained.direct(0..1);
-    let mut population = Population([others, drained]);
-    population.each(|devices| devices.enrol().map(|()| devices.direct(1..NODES)))?;
-    let mut p99 = |name: &str, operation: &dyn Fn() -> Fallible<()>| -> Fallible<Duration> {
+    let group = |prefix, sizes| Plan { speaks_only_v5: true, ..plan(options, prefix, sizes) };
+    let mut population = Population::new(cluster.addresses(), PATIENCE);
+    population.direct(0..1)?;
+    population.enrol(&group("drained", [3_333, 1_000, 500]))?;
+    population.direct(1..NODES)?;
+    population.enrol(&Plan { is_timed: true, ..group("others", [1_000, 0, 1_000]) })?;
+    let p99 = |name: &str, operation: &dyn Fn() -> Fallible<()>| -> Fallible<Duration> {
         population.during(operation)?;
-        let times = population.0[0].take_latency();
+        let times = std::mem::take(&mut population.fleet.lock().ledger.to_consumer);
         let [p50, p99, most] = [0.5, 0.99, 1.0].map(|share| times.quantile(share));
         println!("{name}: p50 {p50:.2?}, p99 {p99:.2?}, most {most:.2?} of {} messages", times.count());
         Ok(p99)
@@ -64,9 +63,8 @@ fn drain(cluster: &Cluster) -> Fallible<()> {
 
 pub(super) fn setting(options: &Options) -> Fallible<()> {
     let cluster = Cluster::start(options, &setup(options, Kind::Quorum))?;
-    let plan = plan(options, "devices", [10_000, 0, 2_000]);
-    let mut population = Population::halves(&plan, [cluster.addresses(), cluster.addresses()])?;
-    population.each(Devices::enrol)?;
+    let mut population = Population::new(cluster.addresses(), PATIENCE);
+    population.enrol(&plan(options, "devices", [10_000, 0, 2_000]))?;
     let change = |round: usize| {
         thread::sleep(CHANGE_INTERVAL);
         let (limit, begun) = (100 + round, Instant::now());
@@ -77,7 +75,7 @@ pub(super) fn setting(options: &Options) -> Fallible<()> {
     let times: Vec<f64> = population.during(|| (0..CHANGES).map(change).collect())?;
     let (most, median) = (times.iter().copied().fold(0.0, f64::max), median(times.into_iter()));
     println!("conf set is in force on all nodes: median {median:.3} s, most {most:.3} s (goal: 1 s)");
-    println!("disconnects: {} (goal: 0)", population.finish()?.reconnects);
+    println!("disconnects: {} (goal: 0)", population.finish()?.iter().sum::<u64>());
     Ok(())
 }
 

@@ -4,9 +4,8 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::devices::Devices;
 use super::haproxy::HaProxy;
-use super::nodes::{NODES, plan, setup};
+use super::nodes::{NODES, PATIENCE, plan, setup};
 use super::population::Population;
 use crate::Fallible;
 use crate::durable::{Cluster, Kind, Options};
@@ -38,8 +37,8 @@ pub(super) fn upgrade(options: &Options, kind: Kind, earlier: Option<&Path>, ste
         Steering::Weights => balancers.iter().try_for_each(|it| it.set_weight(node, weight)),
         Steering::HealthCheck => Ok(()),
     };
-    let mut population = Population::halves(&plan, balancers.each_ref().map(|it| vec![it.address]))?;
-    population.each(Devices::enrol)?;
+    let mut population = Population::new(balancers.iter().map(|it| it.address).collect(), PATIENCE);
+    population.enrol(&plan)?;
     population.during(|| {
         for (index, node) in cluster.nodes.iter_mut().enumerate() {
             thread::sleep(options.measure);
@@ -57,21 +56,18 @@ pub(super) fn upgrade(options: &Options, kind: Kind, earlier: Option<&Path>, ste
         thread::sleep(WILL_WAIT);
         Ok(())
     })?;
-    let totals = population.finish()?;
-    println!("most reconnects of one client: {} (goal: 2)", totals.reconnects_max);
+    let most = population.finish()?.into_iter().max().unwrap_or(0);
+    println!("most reconnects of one client: {most} (goal: 2)");
     Ok(())
 }
 
 pub(super) fn hand_over(options: &Options) -> Fallible<()> {
     let mut cluster = Cluster::start(options, &setup(options, Kind::Memory))?;
-    let plan = plan(options, "devices", [100, 100_000, 0]);
-    let mut population = Population::halves(&plan, [cluster.addresses(), cluster.addresses()])?;
-    population.each(|devices| {
-        devices.direct(0..1);
-        devices.enrol()?;
-        devices.direct(1..NODES);
-        devices.fill(QUEUED)
-    })?;
+    let mut population = Population::new(cluster.addresses(), PATIENCE);
+    population.direct(0..1)?;
+    population.enrol(&plan(options, "devices", [100, 100_000, 0]))?;
+    population.direct(1..NODES)?;
+    population.fill(QUEUED)?;
     let begun = Instant::now();
     population.during(|| cluster.nodes[0].stop())?;
     println!("emqx stop with {QUEUED} messages for each absent session: {:.2?} (goal: 10 s)", begun.elapsed());

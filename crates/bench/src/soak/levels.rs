@@ -1,6 +1,6 @@
 //! Judges whether latency, memory and disk level off in the samples of the quiet phase.
 
-use super::plan::NODES;
+use super::run::NODES;
 use super::samples::{Column, LATENCIES, NodeSample, OF_NODE, Sample};
 use crate::durable::median;
 

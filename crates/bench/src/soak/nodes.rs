@@ -6,11 +6,10 @@ use std::{fs, thread};
 
 use serde_json::Value;
 
-use super::messages::{self, QUEUE, READINGS, SERVICE, STREAM};
-use super::plan::NODES;
-use super::progress::Progress;
+use super::clients::{self, QUEUE, READINGS, SERVICE, STREAM};
+use super::run::{NODES, Plan, Run};
 use crate::Fallible;
-use crate::chaos::is_ready;
+use crate::devices::is_ready;
 use crate::disk::copy_tree;
 use crate::durable::{Cluster, Kind, Options, Setup};
 use crate::sinks::{AT_LEAST_ONCE, Server};
@@ -26,18 +25,19 @@ const LAG_MAX: u64 = 500;
 
 pub(super) struct Nodes<'a> {
     pub cluster: Cluster,
-    progress: &'a Progress<'a>,
+    pub run: &'a Run<'a>,
 }
 
-impl<'a> Nodes<'a> {
-    pub fn spawn(progress: &'a Progress<'a>) -> Fallible<Nodes<'a>> {
-        let plan = progress.plan;
-        let options = Options { ours: plan.old.clone(), dir: plan.dir.clone(), ..Options::default() };
-        let settings: &'static str = format!("{SETTINGS}{}\n", plan.settings.join("\n")).leak();
-        let setup = Setup { settings, has_api: true, is_shipped: true, ..Setup::ours(&options, Kind::Quorum, NODES) };
-        let cluster = Cluster::spawn(&options, &setup)?;
-        progress.state().pids = cluster.pids();
-        Ok(Nodes { cluster, progress })
+pub(super) fn spawn(plan: &Plan) -> Fallible<Cluster> {
+    let options = Options { ours: plan.old.clone(), dir: plan.dir.clone(), ..Options::default() };
+    let settings: &'static str = format!("{SETTINGS}{}\n", plan.settings.join("\n")).leak();
+    let setup = Setup { settings, has_api: true, is_shipped: true, ..Setup::ours(&options, Kind::Quorum, NODES) };
+    Cluster::spawn(&options, &setup)
+}
+
+impl Nodes<'_> {
+    pub fn apis(&self) -> impl Iterator<Item = SocketAddr> {
+        self.cluster.nodes.iter().map(|node| SocketAddr::new(node.address().ip(), node.api_port()))
     }
 
     /// Makes a cluster with the rule and the users.
@@ -45,31 +45,27 @@ impl<'a> Nodes<'a> {
         (1..NODES).try_for_each(|node| self.join(node))?;
         self.await_health()?;
         AT_LEAST_ONCE.create(&self.cluster, database)?;
-        self.progress.say(&format!("{NODES} nodes run {}", self.progress.plan.old.display()));
-        let users = Vec::from_iter((0..self.progress.plan.devices).map(messages::name).chain([SERVICE.to_owned()]));
+        self.run.say(&format!("{NODES} nodes run {}", self.run.plan.old.display()));
+        let users = Vec::from_iter((0..self.run.plan.devices).map(clients::name).chain([SERVICE.to_owned()]));
         let node = &self.cluster.nodes[0];
         let file = node.home().join("users.csv");
         for some in users.chunks(USERS_PER_IMPORT) {
-            let rows = Vec::from_iter(some.iter().map(|user| format!("{user},{}\n", messages::password(user))));
+            let rows = Vec::from_iter(some.iter().map(|user| format!("{user},{}\n", clients::password(user))));
             fs::write(&file, "user_id,password\n".to_owned() + &rows.concat())?;
-            self.progress
-                .retry("an import", || node.control(&["users", "import", &file.to_string_lossy()]).map(drop))?;
+            self.run.retry("an import", || node.control(&["users", "import", &file.to_string_lossy()]).map(drop))?;
         }
-        self.progress.say(&format!("{} users are imported", users.len()));
+        self.run.say(&format!("{} users are imported", users.len()));
         Ok(())
     }
 
     /// Creates the stream and the queue. That is refused until all nodes know that none is old.
     pub fn declare(&self) -> Fallible<()> {
         for (kind, name) in [("streams", STREAM), ("queues", QUEUE)] {
-            self.progress.retry(kind, || {
-                match self.cluster.nodes[0].control(&[kind, "create", name, &format!("{READINGS}/+")]) {
-                    Err(e) if !e.to_string().contains("exists") => Err(e),
-                    _ => Ok(()),
-                }
+            self.run.retry(kind, || match self.cluster.nodes[0].control(&[kind, "create", name, READINGS]) {
+                Err(e) if !e.to_string().contains("exists") => Err(e),
+                _ => Ok(()),
             })?;
         }
-        self.progress.state().ledger.note_declarations();
         Ok(())
     }
 
@@ -82,7 +78,7 @@ impl<'a> Nodes<'a> {
     pub fn join(&self, node: usize) -> Fallible<()> {
         let (member, node) = (self.cluster.nodes[usize::from(node == 0)].name(), &self.cluster.nodes[node]);
         // A join goes on after its command has timed out.
-        self.progress.retry("a join", || match node.control(&["cluster", "join", &member]) {
+        self.run.retry("a join", || match node.control(&["cluster", "join", &member]) {
             Err(e) if !e.to_string().contains("already_in_cluster") => Err(e),
             _ => Ok(()),
         })
@@ -90,28 +86,28 @@ impl<'a> Nodes<'a> {
 
     /// Stops these nodes at once.
     pub fn stop(&mut self, nodes: Range<usize>) {
-        let progress = self.progress;
+        let run = self.run;
         thread::scope(|scope| {
             for node in &mut self.cluster.nodes[nodes] {
-                scope.spawn(move || progress.record(node.stop().inspect_err(|_| drop(node.kill()))));
+                scope.spawn(move || run.record(node.stop().inspect_err(|_| drop(node.kill()))));
             }
         });
     }
 
     pub fn start(&mut self, node: usize) -> Fallible<()> {
         self.cluster.nodes[node].start()?;
-        self.progress.state().pids = self.cluster.pids();
+        self.run.state().pids = self.cluster.pids();
         Ok(())
     }
 
     /// Waits until all nodes are ready and follow one leader, which it returns. A node that has ended is a fault, and starts again.
     pub fn await_health(&mut self) -> Fallible<usize> {
-        let (progress, mut leader, mut is_revived) = (self.progress, 0, [false; NODES]);
-        progress.retry("a healthy cluster", || {
+        let (run, mut leader, mut is_revived) = (self.run, 0, [false; NODES]);
+        run.retry("a healthy cluster", || {
             for (index, is_revived) in is_revived.iter_mut().enumerate() {
                 let node = &mut self.cluster.nodes[index];
                 if node.has_ended() && !std::mem::replace(is_revived, true) {
-                    progress.fail(&format!("node {} has ended: {}", index + 1, node.last_line()));
+                    run.fail(&format!("node {} has ended: {}", index + 1, node.last_line()));
                     self.start(index)?;
                 }
             }
@@ -123,7 +119,7 @@ impl<'a> Nodes<'a> {
 
     fn find_leader(&self) -> Fallible<usize> {
         let nodes = &self.cluster.nodes;
-        if let Some(index) = nodes.iter().position(|it| !is_ready(SocketAddr::new(it.address().ip(), it.api_port()))) {
+        if let Some(index) = self.apis().position(|api| !is_ready(api)) {
             return Err(format!("node {} is not ready", index + 1).into());
         }
         let status: Value = serde_json::from_slice(&nodes[0].control(&["durable", "status", "--json"])?)?;
@@ -140,13 +136,13 @@ impl<'a> Nodes<'a> {
     /// Copies the logs to the results. A panic in one of them is a fault.
     pub fn save_logs(&self) -> Fallible<()> {
         for (node, number) in self.cluster.nodes.iter().zip(1..) {
-            let to = self.progress.plan.out.join(format!("node-{number}"));
+            let to = self.run.plan.out.join(format!("node-{number}"));
             fs::copy(node.home().join("output.txt"), node.home().join("log/output.txt"))?;
             copy_tree(&node.home().join("log"), &to)?;
             for file in fs::read_dir(node.home().join("log"))?.flatten() {
                 let text = fs::read_to_string(file.path()).unwrap_or_default();
                 if let Some(line) = text.lines().find(|line| line.contains("panicked")) {
-                    self.progress.fail(&format!("node {number}: {line}"));
+                    self.run.fail(&format!("node {number}: {line}"));
                 }
             }
         }

@@ -1,12 +1,13 @@
 //! Takes the samples, and prints the progress.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::thread::Scope;
+use std::mem;
+use std::path::Path;
 use std::time::Duration;
 
-use super::progress::Progress;
+use super::run::Run;
 use super::samples::{NodeSample, Sample};
+use crate::devices::Job;
 use crate::disk::allocated;
 use crate::durable::Cluster;
 use crate::histogram::Histogram;
@@ -16,61 +17,43 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// After so many samples a line is printed and the files are written, so that a killed run leaves them too.
 const SAMPLES_PER_LINE: usize = 6;
 
-struct Sampler {
-    data_dirs: Vec<PathBuf>,
-    /// The generators and this process.
-    load: Vec<u32>,
-    /// The time of the last sample, and the CPU time of each process then.
-    at: Duration,
-    cpu: BTreeMap<u32, Duration>,
-}
-
-pub(super) fn start<'s>(scope: &'s Scope<'s, '_>, progress: &'s Progress<'_>, cluster: &Cluster, mut load: Vec<u32>) {
-    load.push(std::process::id());
-    let data_dirs = cluster.nodes.iter().map(|node| node.data_dir()).collect();
-    let mut sampler = Sampler { data_dirs, load, at: Duration::ZERO, cpu: BTreeMap::new() };
-    progress.spawn(scope, move || {
-        for count in (1usize..).take_while(|_| progress.pause(INTERVAL)) {
-            let sample = sampler.take(progress);
-            progress.state().timeline.samples.push(sample);
-            if count.is_multiple_of(SAMPLES_PER_LINE) {
-                progress.say(&sample.line());
-                let timeline = progress.state().timeline.clone();
-                timeline.write(&progress.plan.out)?;
-            }
-        }
-        Ok(())
-    });
-}
-
-impl Sampler {
-    fn take(&mut self, progress: &Progress<'_>) -> Sample {
-        let mut state = progress.state();
-        let (pids, loads, now) = (state.pids.clone(), state.ledger.loads(), progress.now());
-        let to_puback = std::mem::take(&mut state.ledger.to_puback);
-        let to_worker = std::mem::take(&mut state.ledger.to_worker);
-        drop(state);
-        let length = now - std::mem::replace(&mut self.at, now);
+pub(super) fn job<'a>(run: &'a Run<'_>, cluster: &Cluster) -> Job<'a> {
+    let data_dirs = Vec::from_iter(cluster.nodes.iter().map(|node| node.data_dir()));
+    let load = [run.fleet.lock().pids(), vec![std::process::id()]].concat();
+    // The time of the last sample, and the CPU time of each process then.
+    let (mut at, mut cpu) = (Duration::ZERO, BTreeMap::new());
+    Job::every(INTERVAL, move || {
+        let (pids, loads, now) = (run.state().pids.clone(), run.loads(), run.now());
+        let to_puback = mem::take(&mut run.fleet.lock().ledger.to_puback);
+        let to_worker = mem::take(&mut run.fleet.lock().ledger.to_consumer);
+        let length = now - mem::replace(&mut at, now);
         let mut cores = |pid: u32| {
             let used = process::cpu(pid).unwrap_or_default();
-            used.saturating_sub(self.cpu.insert(pid, used).unwrap_or_default()).div_duration_f64(length)
+            used.saturating_sub(cpu.insert(pid, used).unwrap_or_default()).div_duration_f64(length)
         };
         let millis = |times: &Histogram| [0.5, 0.99].map(|share| times.quantile(share).as_secs_f64() * 1e3);
-        Sample {
+        let sample = Sample {
             at: now.as_secs_f64(),
             rate: to_puback.count() as f64 / length.as_secs_f64(),
             to_puback: millis(&to_puback),
             to_worker: millis(&to_worker),
-            load_cores: self.load.iter().map(|pid| cores(*pid)).sum(),
+            load_cores: load.iter().map(|pid| cores(*pid)).sum(),
             nodes: std::array::from_fn(|node| NodeSample {
                 devices: loads[node] as f64,
                 cores: cores(pids[node]),
                 resident: process::resident(pids[node]).unwrap_or(0) as f64 / 1e6,
                 anonymous: process::anonymous(pids[node]).unwrap_or(0) as f64 / 1e6,
-                ..disk_of(&self.data_dirs[node])
+                ..disk_of(&data_dirs[node])
             }),
+        };
+        run.state().timeline.samples.push(sample);
+        let timeline = run.state().timeline.clone();
+        if timeline.samples.len().is_multiple_of(SAMPLES_PER_LINE) {
+            run.say(&sample.line());
+            timeline.write(&run.plan.out)?;
         }
-    }
+        Ok(())
+    })
 }
 
 fn disk_of(data: &Path) -> NodeSample {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-use super::plan::NODES;
+use super::run::NODES;
 use crate::Fallible;
 use crate::report::timeline::{Mark, Scale, draw};
 
