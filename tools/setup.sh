@@ -362,9 +362,7 @@ image)
 	;;
 bench)
 	postgres
-	mariadb
-	command -v redis-server >/dev/null || without_service redis-server
-	apt kcat procps
+	command -v ss >/dev/null || apt iproute2
 	command -v haproxy >/dev/null || without_service haproxy
 	mosquitto_broker
 	command -v valgrind >/dev/null || apt valgrind

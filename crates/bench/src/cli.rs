@@ -2,24 +2,26 @@
 
 mod commands;
 
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::fmt::Display;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::str::FromStr;
 use std::time::Duration;
 
 use clap::ArgMatches;
 use instruction_count::instructions;
 use serde_json::json;
 
+use crate::cluster::{Broker, Needs};
+use crate::compare::{self, Comparison, side};
 use crate::connections::Target;
-use crate::scenarios::{Metrics, Needs, RunOptions, SCENARIOS, Scenario, await_request, figures, named};
+use crate::load::{Load, Metrics, RunOptions, Work, figures};
+use crate::scenarios::SCENARIOS;
 use crate::stream::Layers;
-use crate::tool::{self, Kind, Login, Output, Plan};
-use crate::wire::Version;
-use crate::{
-    Fallible, chaos, compare, devices, durable, gateways, operations, process, relay, rules, shipped, sinks, soak,
-    streams, tables, tenants, tls, transports, views,
-};
+use crate::tool::{self, Kind, Output, Plan};
+use crate::wire::{Connect, Version};
+use crate::{Fallible, chaos, devices, operations, process, relay, soak, tables, tls, transports};
 use commands::command;
 
 /// Runs the program.
@@ -32,28 +34,15 @@ pub fn main() -> ExitCode {
             Some(name) => instructions::work(name),
             None => count_instructions(m),
         },
-        Some(("tables", m)) => match text(m, "work") {
-            Some(work) => tables::work(work),
-            None => tables::run(number(m, "filters") as usize),
-        },
         Some(("relay", m)) => {
             let port = m.get_one::<u16>("port").copied().unwrap_or(1883);
             relay::run(SocketAddr::from(([127, 0, 0, 1], port))).map_err(Into::into)
         }
         Some(("compare", m)) => compare_brokers(m),
         Some(("chaos", m)) => run_chaos(m),
-        Some(("durable", m)) => run_parts(m, durable::PARTS),
-        Some(("shipped", m)) => run_shipped(m),
-        Some(("operations", m)) => run_parts(m, operations::PARTS),
         Some(("devices", m)) => run_devices(m),
         Some(("fleet", m)) => run_fleet(m),
         Some(("fleet-part", _)) => devices::run_generator(),
-        Some(("sinks", m)) => run_parts(m, sinks::PARTS),
-        Some(("gateways", m)) => run_parts(m, gateways::PARTS),
-        Some(("tenants", m)) => run_parts(m, tenants::PARTS),
-        Some(("streams", m)) => run_parts(m, streams::PARTS),
-        Some(("views", m)) => run_parts(m, views::PARTS),
-        Some(("rules", m)) => run_parts(m, rules::PARTS),
         Some((name, m)) => tool(name, m),
         None => Ok(()),
     };
@@ -69,7 +58,7 @@ pub fn main() -> ExitCode {
 fn count_instructions(m: &ArgMatches) -> Fallible<()> {
     let (table, write) = (Path::new(text(m, "table").unwrap_or_default()), flag(m, "write"));
     let Some(release) = text(m, "ours") else { return instructions::run(table, None, write) };
-    instructions::run(table, Some(&|report| transports::count(&Path::new(release).join("bin/emqx"), report)), write)
+    instructions::run(table, Some(&|report| transports::count(Path::new(release), report)), write)
 }
 
 fn text<'m>(m: &'m ArgMatches, name: &str) -> Option<&'m str> {
@@ -78,6 +67,12 @@ fn text<'m>(m: &'m ArgMatches, name: &str) -> Option<&'m str> {
 
 fn texts(m: &ArgMatches, name: &str) -> Vec<String> {
     m.get_many(name).into_iter().flatten().cloned().collect()
+}
+
+/// Parses the values of an option, which have commas between them.
+fn list<T: FromStr<Err: Display>>(m: &ArgMatches, name: &str) -> Result<Vec<T>, String> {
+    let words = text(m, name).unwrap_or("").split([',', ' ']).filter(|word| !word.is_empty());
+    words.map(|word| word.parse().map_err(|e| format!("--{name} {word}: {e}"))).collect()
 }
 
 fn number(m: &ArgMatches, name: &str) -> u64 {
@@ -91,25 +86,15 @@ fn flag(m: &ArgMatches, name: &str) -> bool {
 fn target(m: &ArgMatches) -> Fallible<Target> {
     let tls = flag(m, "ssl");
     let port = m.get_one::<u16>("port").copied().unwrap_or(if tls { 8883 } else { 1883 });
-    let mut addresses = Vec::new();
-    for host in text(m, "host").unwrap_or("localhost").split(',') {
-        addresses.push(resolve(host, port)?);
-    }
+    let addresses = hosts(m, port)?;
     let version = match text(m, "version") {
         Some("3") => Version::V3,
         Some("4") => Version::V4,
         _ => Version::V5,
     };
-    let mut sources = Vec::new();
-    for word in text(m, "ifaddr").unwrap_or("").split(',').filter(|word| !word.is_empty()) {
-        sources.push(word.parse::<IpAddr>().map_err(|e| format!("--ifaddr {word}: {e}"))?);
-    }
     let web_path = flag(m, "ws").then(|| text(m, "ws-path").unwrap_or("/mqtt").to_owned());
-    let tls = match tls {
-        true => Some(tls::config(text(m, "cacertfile"), text(m, "certfile"), text(m, "keyfile"))?),
-        false => None,
-    };
-    Ok(Target { addresses, version, layers: Layers { tls, web_path }, sources })
+    let tls = tls.then(|| tls::config(text(m, "cacertfile"), text(m, "certfile"), text(m, "keyfile"))).transpose()?;
+    Ok(Target { addresses, version, layers: Layers { tls, web_path }, sources: list(m, "ifaddr")? })
 }
 
 /// Resolves `HOST` or `HOST:PORT`. Prefers IPv4 addresses.
@@ -124,10 +109,8 @@ fn resolve(host: &str, port: u16) -> Fallible<SocketAddr> {
 }
 
 fn tool(name: &str, m: &ArgMatches) -> Fallible<()> {
-    let word = |name| if m.try_contains_id(name).unwrap_or(false) { text(m, name) } else { None };
-    let count = |name| if m.try_contains_id(name).unwrap_or(false) { number(m, name) } else { 0 };
-    let qos = word("qos").and_then(|q| q.parse().ok()).unwrap_or(0);
-    let topic = word("topic").unwrap_or("").to_owned();
+    let word = |name| m.try_get_one::<String>(name).ok().flatten().map(String::as_str);
+    let (qos, topic) = (word("qos").map_or(Ok(0), str::parse)?, word("topic").unwrap_or("").to_owned());
     let kind = match name {
         "pub" => Kind::Pub {
             topic,
@@ -135,35 +118,36 @@ fn tool(name: &str, m: &ArgMatches) -> Fallible<()> {
             retain: flag(m, "retain"),
             payload: match word("message") {
                 Some(message) => message.as_bytes().to_vec(),
-                None => vec![b'a'; usize::try_from(count("size"))?],
+                None => vec![b'a'; usize::try_from(number(m, "size"))?],
             },
-            every: Duration::from_millis(count("interval_of_msg")),
-            limit: Some(count("limit")).filter(|&n| n > 0),
-            inflight: count("inflight").max(1),
+            every: Duration::from_millis(number(m, "interval_of_msg")),
+            limit: Some(number(m, "limit")).filter(|&n| n > 0),
+            inflight: number(m, "inflight").max(1),
         },
         "sub" => Kind::Sub { topic, qos },
         _ => Kind::Conn,
     };
-    let rate = number(m, "connrate");
+    let prefix = match (flag(m, "shortids"), word("prefix")) {
+        (true, _) => String::new(),
+        (false, Some(prefix)) => prefix.to_owned(),
+        (false, None) => format!("{}_bench_{name}_{}_", tool::host_name(), std::process::id()),
+    };
+    let target = target(m)?;
     let plan = Plan {
         kind,
         count: number(m, "count"),
         first: number(m, "startnumber") + 1,
-        connect_every: match rate {
+        connect_every: match number(m, "connrate") {
             0 => Duration::from_millis(number(m, "interval")),
             rate => Duration::from_secs_f64(1.0 / rate as f64),
         },
-        login: Login {
-            username: word("username").map(str::to_owned),
-            password: word("password").map(str::to_owned),
+        login: Connect {
+            username: word("username"),
+            password: word("password"),
             keep_alive: m.get_one::<u16>("keepalive").copied().unwrap_or(300),
             clean: flag(m, "clean"),
-            expiry: m.get_one::<u32>("session-expiry").copied().unwrap_or(0),
-            prefix: match (flag(m, "shortids"), word("prefix")) {
-                (true, _) => String::new(),
-                (false, Some(prefix)) => prefix.to_owned(),
-                (false, None) => format!("{}_bench_{name}_{}_", tool::host_name(), std::process::id()),
-            },
+            session_expiry: m.get_one::<u32>("session-expiry").copied().unwrap_or(0),
+            ..Connect::new(target.version, &prefix)
         },
         verify: flag(m, "verify"),
         time: Some(number(m, "seconds")).filter(|&n| n > 0).map(Duration::from_secs),
@@ -173,19 +157,33 @@ fn tool(name: &str, m: &ArgMatches) -> Fallible<()> {
             (_, false) => Output::Text,
         },
     };
-    tool::run(target(m)?, plan)
+    tool::run(target, plan)
 }
 
-/// Returns the scenarios with these names, or all scenarios without names.
-pub fn chosen(names: &[String]) -> Fallible<Vec<&'static Scenario>> {
-    if names.is_empty() {
-        return Ok(SCENARIOS.iter().collect());
-    }
-    names.iter().map(|name| named(name)).collect()
+/// Returns the scenario with this name.
+fn scenario(name: &str) -> Fallible<&'static Load> {
+    let found = SCENARIOS.iter().find(|scenario| scenario.name == name);
+    found.ok_or_else(|| format!("no scenario {name}; `emqx_bench run list` names them").into())
+}
+
+/// Returns the options of a load whose broker has no known processes.
+fn run_options(m: &ArgMatches, target: Target) -> Fallible<RunOptions> {
+    Ok(RunOptions {
+        target,
+        brokers: Vec::new(),
+        dir: text(m, "dir").unwrap_or_default().into(),
+        ours: PathBuf::new(),
+        is_on_demand: false,
+        measure: Duration::try_from_secs_f64(m.get_one::<f64>("secs").copied().unwrap_or(2.0))?,
+        payload: usize::try_from(number(m, "size"))?,
+        window: number(m, "window").max(2),
+        filters: usize::try_from(number(m, "filters"))?.max(1),
+        scale: m.get_one::<f64>("scale").copied().unwrap_or(1.0),
+    })
 }
 
 fn run(m: &ArgMatches) -> Fallible<()> {
-    let names: Vec<String> = m.get_many("scenario").into_iter().flatten().cloned().collect();
+    let names = texts(m, "scenario");
     if names == ["list"] {
         for scenario in SCENARIOS {
             println!("{:20} {}", scenario.name, scenario.about);
@@ -193,45 +191,30 @@ fn run(m: &ArgMatches) -> Fallible<()> {
         return Ok(());
     }
     let target = target(m)?;
-    let mut brokers = Vec::new();
-    for word in text(m, "pid").unwrap_or("").split(',').filter(|word| !word.is_empty()) {
-        brokers.push(word.parse::<u32>().map_err(|e| format!("--pid {word}: {e}"))?);
-    }
+    let mut brokers: Vec<u32> = list(m, "pid")?;
     if brokers.is_empty() {
         let local = target.addresses.iter().filter(|address| address.ip().is_loopback());
         brokers.extend(local.filter_map(|address| process::listener(address.port())));
     }
-    let options = RunOptions {
-        target,
-        brokers,
-        dir: text(m, "dir").unwrap_or_default().into(),
-        is_on_demand: flag(m, "on-demand"),
-        measure: Duration::try_from_secs_f64(m.get_one::<f64>("secs").copied().unwrap_or(2.0))?,
-        payload: usize::try_from(number(m, "size"))?,
-        window: number(m, "window").max(2),
-        filters: usize::try_from(number(m, "filters"))?.max(1),
-        scale: m.get_one::<f64>("scale").copied().unwrap_or(1.0),
-    };
+    let options = RunOptions { brokers, ..run_options(m, target)? };
     // Without names, scenarios are skipped that this target does not support.
-    let fits = |scenario: &&Scenario| match scenario.needs {
-        Needs::Plain | Needs::Memory => true,
+    let fits = |scenario: &&Load| match scenario.setup.needs {
+        _ if scenario.setup.nodes > 1 => options.target.addresses.len() > 1,
         Needs::Tls => options.target.layers.tls.is_some(),
         Needs::WebSocket => options.target.layers.web_path.is_some(),
-        Needs::TwoNodes | Needs::Cluster | Needs::Hosts => options.target.addresses.len() > 1,
-        Needs::Login | Needs::ReadCheck | Needs::Quorum | Needs::TwoCores => false,
+        needs => matches!(needs, Needs::Plain | Needs::Memory),
     };
-    if options.is_on_demand && !await_request()? {
-        return Ok(());
-    }
-    let all = names.is_empty();
-    for scenario in chosen(&names)?.into_iter().filter(|scenario| !all || fits(scenario)) {
-        let metrics = (scenario.run)(&options).map_err(|e| format!("{}: {e}", scenario.name))?;
-        print(scenario, &metrics, flag(m, "json"));
+    let named = names.iter().map(|name| scenario(name)).collect::<Fallible<Vec<_>>>()?;
+    for scenario in if named.is_empty() { SCENARIOS.iter().filter(fits).collect() } else { named } {
+        let Work::Clients(run) = scenario.work else {
+            return Err(format!("{} starts its own nodes", scenario.name).into());
+        };
+        print(scenario, &run(&options).map_err(|e| format!("{}: {e}", scenario.name))?, flag(m, "json"));
     }
     Ok(())
 }
 
-fn print(scenario: &Scenario, metrics: &Metrics, as_json: bool) {
+fn print(scenario: &Load, metrics: &Metrics, as_json: bool) {
     if as_json {
         println!("{}", json!({ "scenario": scenario.name, "figures": figures(metrics) }));
         return;
@@ -242,8 +225,8 @@ fn print(scenario: &Scenario, metrics: &Metrics, as_json: bool) {
     }
 }
 
-fn hosts(m: &ArgMatches) -> Fallible<Vec<SocketAddr>> {
-    text(m, "host").unwrap_or_default().split(',').map(|host| resolve(host, 1883)).collect()
+fn hosts(m: &ArgMatches, port: u16) -> Fallible<Vec<SocketAddr>> {
+    text(m, "host").unwrap_or_default().split(',').map(|host| resolve(host, port)).collect()
 }
 
 fn run_devices(m: &ArgMatches) -> Fallible<()> {
@@ -254,7 +237,7 @@ fn run_devices(m: &ArgMatches) -> Fallible<()> {
         rate: number(m, "rate").try_into()?,
         ..operations::Plan::default()
     };
-    operations::follow_input(&plan, hosts(m)?, Duration::from_secs(number(m, "patience")))
+    operations::follow_input(&plan, hosts(m, 1883)?, Duration::from_secs(number(m, "patience")))
 }
 
 fn run_fleet(m: &ArgMatches) -> Fallible<()> {
@@ -272,7 +255,7 @@ fn run_fleet(m: &ArgMatches) -> Fallible<()> {
 
 fn run_chaos(m: &ArgMatches) -> Fallible<()> {
     chaos::run(&chaos::Options {
-        nodes: hosts(m)?,
+        nodes: hosts(m, 1883)?,
         seed: number(m, "seed"),
         rate: number(m, "rate"),
         sink: text(m, "sink").map(|host| resolve(host, 5432)).transpose()?,
@@ -282,14 +265,6 @@ fn run_chaos(m: &ArgMatches) -> Fallible<()> {
         stays: flag(m, "stay"),
         history: Path::new(text(m, "history").unwrap_or_default()),
     })
-}
-
-fn run_parts(m: &ArgMatches, all: &[(&str, durable::Part)]) -> Fallible<()> {
-    durable::run(&part_options(m)?, all, &texts(m, "parts"))
-}
-
-fn run_shipped(m: &ArgMatches) -> Fallible<()> {
-    shipped::run(&part_options(m)?, &texts(m, "set"), &texts(m, "parts"))
 }
 
 fn path(m: &ArgMatches, name: &str) -> Result<PathBuf, String> {
@@ -302,74 +277,100 @@ fn program(m: &ArgMatches, name: &str) -> Result<PathBuf, String> {
     path(m, name).map(|path| if path.is_dir() { path.join("bin/emqx") } else { path })
 }
 
-fn part_options(m: &ArgMatches) -> Fallible<durable::Options> {
-    Ok(durable::Options {
-        ours: program(m, "ours")?,
-        against: text(m, "against").map(|_| program(m, "against")).transpose()?,
-        rounds: number(m, "rounds"),
-        backlog_bytes: number(m, "backlog") * 1_000_000,
-        peers: texts(m, "peer"),
-        dir: path(m, "dir")?,
-        measure: Duration::try_from_secs_f64(m.get_one("secs").copied().unwrap_or(2.0))?,
-        payload_bytes: usize::try_from(number(m, "size"))?,
-        windows: m.get_many("windows").into_iter().flatten().copied().collect(),
-        scale: m.get_one("scale").copied().unwrap_or(1.0),
-    })
+fn compare_brokers(m: &ArgMatches) -> Fallible<()> {
+    if flag(m, "list") {
+        tables::all().for_each(|load| println!("{:22} {:22} {}", load.table, load.name, load.about));
+        return Ok(());
+    }
+    let comparison = comparison(m)?;
+    let [load, broker] = &texts(m, "side")[..] else { return compare::run(&comparison) };
+    let broker = comparison.brokers.iter().find(|it| it.name == *broker).ok_or("no such broker")?;
+    side::serve(&comparison, tables::named(load)?, broker);
+    Ok(())
 }
 
-fn compare_brokers(m: &ArgMatches) -> Fallible<()> {
-    let names = |option| text(m, option).unwrap_or("").split([',', ' ']).filter(|word| !word.is_empty());
-    let mut scenarios = chosen(&names("only").map(str::to_owned).collect::<Vec<_>>())?;
-    for name in names("skip") {
-        let skipped = named(name)?;
-        scenarios.retain(|scenario| scenario.name != skipped.name);
-    }
-    let dir = text(m, "dir").unwrap_or_default();
-    let fractions = ["secs", "scale"].map(|name| (name, m.get_one::<f64>(name).unwrap_or(&1.0).to_string()));
-    let counts = ["size", "window", "filters"].map(|name| (name, number(m, name).to_string()));
-    compare::run(&compare::Comparison {
-        ours: text(m, "ours").map(Into::into),
-        peers: texts(m, "peer"),
-        scenarios,
-        rounds: match m.get_one::<u64>("rounds") {
-            Some(&count) => compare::Rounds::Exactly(count.try_into()?),
-            None => compare::Rounds::UntilSettled(Duration::from_secs(number(m, "limit"))),
-        },
-        placement: compare::Placement {
-            broker_core: text(m, "broker-core").unwrap_or("0").to_owned(),
-            load_core: text(m, "load-core").unwrap_or("1").to_owned(),
-            dir: std::fs::canonicalize(dir).map_err(|e| format!("--dir {dir}: {e}"))?,
-            sizes: fractions.into_iter().chain(counts).collect(),
+fn comparison(m: &ArgMatches) -> Fallible<Comparison> {
+    let chosen = |option| -> Fallible<Vec<&Load>> {
+        Ok(list::<String>(m, option)?.iter().map(|word| tables::chosen(word)).collect::<Fallible<Vec<_>>>()?.concat())
+    };
+    let (mut loads, skipped, brokers) = (chosen("only")?, chosen("skip")?, brokers(m)?);
+    loads.retain(|load| skipped.iter().all(|other| other.name != load.name));
+    let ours = brokers.last().ok_or("nothing to compare: name --ours DIR, --peer mosquitto, or both")?.program.clone();
+    let nobody = Target { addresses: Vec::new(), version: Version::V4, layers: Layers::default(), sources: Vec::new() };
+    Ok(Comparison {
+        brokers,
+        loads,
+        rounds: m.get_one::<u64>("rounds").map(|&count| count as usize),
+        limit: Duration::from_secs(number(m, "limit")),
+        secs: m.get_one("secs").copied(),
+        broker_core: text(m, "broker-core").unwrap_or("0").to_owned(),
+        load_core: text(m, "load-core").unwrap_or("1").to_owned(),
+        options: RunOptions {
+            dir: path(m, "dir")?,
+            ours,
+            is_on_demand: m.contains_id("side"),
+            ..run_options(m, nobody)?
         },
         out: text(m, "out").map(Into::into),
         is_update: flag(m, "update"),
     })
 }
 
+/// Returns the peers, and then our own broker.
+fn brokers(m: &ArgMatches) -> Fallible<Vec<Broker>> {
+    let mut brokers = texts(m, "peer").iter().map(|word| Broker::peer(word)).collect::<Fallible<Vec<_>>>()?;
+    if let Some(path) = text(m, "ours") {
+        brokers.push(Broker { overrides: texts(m, "set").join("\n"), ..Broker::ours(Path::new(path))? });
+    }
+    // Two builds of one broker need different names.
+    for at in 0..brokers.len() {
+        while brokers[..at].iter().any(|other| other.name == brokers[at].name) {
+            brokers[at].name.push('′');
+        }
+    }
+    Ok(brokers)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The tests of the workspace build this program. Their own are in `build/PACKAGE/HASH/out/` beside it.
-    fn broker() -> std::path::PathBuf {
-        std::env::current_exe().unwrap().ancestors().nth(5).unwrap().join("emqx")
+    /// Runs each of these loads once. It fails if a message, a topic or a figure is missing.
+    fn measure_briefly(only: &str, skip: &str) {
+        // The tests of the workspace build this program. Their own are in `build/PACKAGE/HASH/out/` beside it.
+        let program = std::env::current_exe().unwrap().ancestors().nth(5).unwrap().join("emqx");
+        let line = format!("emqx_bench compare --scale 0.005 --secs 0.1 --only={only} --skip={skip} --ours");
+        let m = command().try_get_matches_from(line.split(' ').chain(program.to_str())).unwrap();
+        let comparison = comparison(m.subcommand_matches("compare").unwrap()).unwrap();
+        for load in &comparison.loads {
+            let outcome = side::measure(&comparison, load, &comparison.brokers[0]);
+            outcome.and_then(|metrics| side::check(load, &metrics)).unwrap_or_else(|e| panic!("{}: {e}", load.name));
+        }
     }
 
-    /// Each part fails if a message or a topic is missing.
     #[test]
     fn the_views_are_measured_at_a_small_size() {
-        let program = broker();
-        let words = "emqx_bench views --scale 0.005 --rounds 1 --ours".split(' ').chain(program.to_str());
-        let m = command().try_get_matches_from(words).unwrap();
-        run_parts(m.subcommand_matches("views").unwrap(), views::PARTS).unwrap();
+        measure_briefly("views", "");
     }
 
     #[test]
     fn streams_are_measured_at_a_small_size() {
-        let program = broker();
-        let words = "emqx_bench streams --scale 0.005 --rounds 1 --ours".split(' ').chain(program.to_str());
-        let m = command().try_get_matches_from(words).unwrap();
-        run_parts(m.subcommand_matches("streams").unwrap(), streams::PARTS).unwrap();
+        measure_briefly("streams", "");
+    }
+
+    #[test]
+    fn rules_and_routes_are_measured_at_a_small_size() {
+        measure_briefly("rules,routes", "rule-web,counted-json,counted-protobuf,counted-cbor,counted-paths");
+    }
+
+    #[test]
+    fn gateways_and_tenants_are_measured_at_a_small_size() {
+        measure_briefly("gateways,tenants", "");
+    }
+
+    #[test]
+    fn durable_sessions_are_measured_at_a_small_size() {
+        measure_briefly("rate-one,fail-over-leader,size-small,durable/million", "");
     }
 
     #[test]
@@ -390,8 +391,8 @@ mod tests {
 
     #[test]
     fn an_unknown_scenario_is_an_error_with_its_name() {
-        let refused = chosen(&["nothing".to_owned()]).err().unwrap().to_string();
+        let refused = scenario("nothing").err().unwrap().to_string();
         assert!(refused.contains("nothing"), "{refused}");
-        assert_eq!(chosen(&[]).unwrap().len(), SCENARIOS.len());
+        assert!(SCENARIOS.iter().all(|scenario| matches!(scenario.work, Work::Clients(_))));
     }
 }

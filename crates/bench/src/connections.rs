@@ -11,7 +11,7 @@ use mio::{Events, Interest, Poll, Token};
 use crate::read_buffer::{Input, LARGE_BYTES, ReadBuffers};
 use crate::socket_options;
 use crate::stream::{Layers, Stream};
-use crate::wire::{Packet, Version, split};
+use crate::wire::{Ack, Packet, Version, ack, split};
 
 /// Empty output buffers that are kept for reuse.
 const SPARE_BUFFERS: usize = 256;
@@ -20,8 +20,6 @@ pub(crate) const NOT_MQTT: &str = "the broker sent something that is not MQTT";
 /// Reacts to the events of all connections. [`Connections::dial`] returns the id of a connection. After `closed` the id may be
 /// used again.
 pub trait Callbacks {
-    /// TCP is connected, and CONNECT can be sent.
-    fn opened(&mut self, connections: &mut Connections, id: usize);
     /// A packet has arrived.
     fn packet(&mut self, connections: &mut Connections, id: usize, packet: Packet<'_>);
     /// The connection has ended; `why` is a text for users.
@@ -189,6 +187,19 @@ impl Connections {
         self.out(id).extend_from_slice(packet);
     }
 
+    /// Sends the acknowledgement that a packet calls for. Returns false if it calls for none.
+    pub fn acknowledge(&mut self, id: usize, packet: &Packet<'_>) -> bool {
+        let (kind, packet_id) = match *packet {
+            Packet::Publish { qos: 1, id, .. } => (Ack::PubAck, id),
+            Packet::Publish { qos: 2, id, .. } => (Ack::PubRec, id),
+            Packet::Ack { kind: Ack::PubRec, id, reason: ..0x80 } => (Ack::PubRel, id),
+            Packet::Ack { kind: Ack::PubRel, id, .. } => (Ack::PubComp, id),
+            _ => return false,
+        };
+        ack(self.out(id), kind, packet_id);
+        true
+    }
+
     /// Closes a connection once its output is sent. `closed` is not called for it.
     pub fn close(&mut self, id: usize) {
         self.out(id);
@@ -250,7 +261,8 @@ impl Connections {
             }
             connection.state = State::Open;
             self.open += 1;
-            callbacks.opened(self, id);
+            // Output may have waited for this.
+            self.out(id);
         } else if !connection.is_unflushed
             && (connection.written < connection.out.len() || connection.stream.may_hold_more())
         {

@@ -21,7 +21,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::Fallible;
-pub(crate) use balancer::{Choice, Roaming, Steering, is_ready, share};
+use crate::cluster::is_ready;
+pub(crate) use balancer::{Choice, Roaming, Steering, share};
 pub(crate) use device::delivery;
 pub(crate) use findings::{Findings, Rule};
 pub(crate) use generator::run as run_generator;

@@ -1,9 +1,9 @@
 //! The speed of a disk, and the bytes that a broker puts on it.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::time::Instant;
 
 use crate::Fallible;
@@ -64,21 +64,6 @@ fn data_length(path: &Path) -> io::Result<u64> {
     Ok(bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last as u64 + 1))
 }
 
-/// Returns the bytes of page cache that a process has made dirty. The kernel counts whole folios, and again after each sync.
-pub(crate) fn written(pid: u32) -> Fallible<u64> {
-    io_count(pid, "write_bytes: ")
-}
-
-/// Returns the bytes that a process has passed to `write` and its relatives. Some writes to sockets count too.
-pub(crate) fn passed(pid: u32) -> Fallible<u64> {
-    io_count(pid, "wchar: ")
-}
-
-fn io_count(pid: u32, key: &str) -> Fallible<u64> {
-    let text = fs::read_to_string(format!("/proc/{pid}/io"))?;
-    Ok(text.lines().find_map(|line| line.strip_prefix(key)).ok_or("the kernel counts no I/O")?.parse()?)
-}
-
 /// Puts a program into an installation.
 pub(crate) fn place_program(original: &Path, program: &Path) -> Fallible<()> {
     // A copy would be written to the disk during the measurement.
@@ -87,25 +72,6 @@ pub(crate) fn place_program(original: &Path, program: &Path) -> Fallible<()> {
         fs::File::open(program)?.sync_all()?;
     }
     Ok(())
-}
-
-/// A private directory, which is removed when this value is dropped.
-pub(crate) struct ScratchDir {
-    pub path: PathBuf,
-}
-
-impl ScratchDir {
-    pub fn create(parent: &Path, name: &str) -> Fallible<ScratchDir> {
-        let path = parent.join(format!("emqx_bench-{}-{name}", std::process::id()));
-        DirBuilder::new().mode(0o700).create(&path).map_err(|e| format!("{}: {e}", path.display()))?;
-        Ok(ScratchDir { path })
-    }
-}
-
-impl Drop for ScratchDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.path);
-    }
 }
 
 /// Copies a directory, and follows symbolic links.

@@ -1,6 +1,8 @@
 //! Connects and subscribes many clients. Each step runs to its end before the next begins, so that a scenario starts from a known
 //! state.
 
+use std::collections::HashMap;
+use std::io;
 use std::time::{Duration, Instant};
 
 use mio::Events;
@@ -10,7 +12,7 @@ use crate::connections::{Callbacks, Connections};
 use crate::wire::{Connect, Packet, connect, disconnect, subscribe};
 
 /// A step fails after this time without progress.
-const PROGRESS_LIMIT: Duration = Duration::from_secs(10);
+const PROGRESS_LIMIT: Duration = Duration::from_secs(30);
 /// Longest wait of one turn.
 const TURN: Duration = Duration::from_millis(20);
 
@@ -60,8 +62,9 @@ impl ClientSpec {
         self
     }
 
-    /// Sends CONNECT on a connection that has just opened.
-    pub fn connect(&self, connections: &mut Connections, id: usize) {
+    /// Starts a connection, and queues its CONNECT. Returns its id.
+    pub fn dial(&self, connections: &mut Connections) -> io::Result<usize> {
+        let id = connections.dial(self.address)?;
         let options = Connect {
             version: connections.version(),
             client_id: &self.client_id,
@@ -73,48 +76,62 @@ impl ClientSpec {
             will: None,
         };
         connect(connections.out(id), &options);
+        Ok(id)
     }
 }
 
-struct Connecting<'s> {
-    specs: &'s [ClientSpec],
-    /// Index of the client, by connection id.
-    clients: Vec<usize>,
-    /// Connection id of each client.
-    ids: Vec<usize>,
-    connected: usize,
-    /// Clients that wait for CONNACK.
-    waiting: usize,
-    disconnects: bool,
-    failed: Option<String>,
+/// Passes the packets of a turn to a function, and keeps the first failure.
+struct Receiver<F> {
+    receive: F,
+    outcome: Fallible<()>,
 }
 
-impl Callbacks for Connecting<'_> {
-    fn opened(&mut self, connections: &mut Connections, id: usize) {
-        self.specs[self.clients[id]].connect(connections, id);
-    }
-
+impl<F: FnMut(&mut Connections, usize, Packet<'_>) -> Fallible<()>> Callbacks for Receiver<F> {
     fn packet(&mut self, connections: &mut Connections, id: usize, packet: Packet<'_>) {
-        match packet {
-            Packet::ConnAck { reason: 0, .. } => {
-                self.connected += 1;
-                self.waiting -= 1;
-                self.ids[self.clients[id]] = id;
-                if self.disconnects {
-                    disconnect(connections.out(id));
-                    connections.close(id);
-                }
-            }
-            Packet::ConnAck { reason, .. } => {
-                self.failed.get_or_insert(format!("CONNECT was refused with {reason:#04x}"));
-            }
-            _ => {}
+        if self.outcome.is_ok() {
+            self.outcome = (self.receive)(connections, id, packet);
         }
     }
 
     fn closed(&mut self, _: &mut Connections, _: usize, why: &str) {
-        self.failed.get_or_insert(format!("a connection ended before its CONNACK: {why}"));
+        if self.outcome.is_ok() {
+            self.outcome = Err(format!("a connection ended: {why}").into());
+        }
     }
+}
+
+/// Runs one turn, and passes each packet to `receive`. Returns the number of connections with input.
+///
+/// # Errors
+/// `receive` fails, or a connection ends.
+pub fn turn(
+    connections: &mut Connections,
+    wait: Duration,
+    receive: impl FnMut(&mut Connections, usize, Packet<'_>) -> Fallible<()>,
+) -> Fallible<usize> {
+    let mut receiver = Receiver { receive, outcome: Ok(()) };
+    let with_input = connections.turn(&mut Events::with_capacity(1024), wait, &mut receiver)?;
+    receiver.outcome.map(|()| with_input)
+}
+
+/// Runs turns until the packets add up to `total`. `count` handles a packet, and says how much it is worth.
+pub fn await_total(
+    connections: &mut Connections,
+    total: usize,
+    what: &str,
+    mut count: impl FnMut(&mut Connections, usize, Packet<'_>) -> Fallible<usize>,
+) -> Fallible<()> {
+    let (mut sum, mut progress_at) = (0, Instant::now());
+    while sum < total {
+        let before = sum;
+        turn(connections, TURN, |connections, id, packet| count(connections, id, packet).map(|more| sum += more))?;
+        if sum > before {
+            progress_at = Instant::now();
+        } else if progress_at.elapsed() > PROGRESS_LIMIT {
+            return Err(format!("{sum} of {total} {what}, then silence").into());
+        }
+    }
+    Ok(())
 }
 
 fn connect_clients(
@@ -123,39 +140,20 @@ fn connect_clients(
     at_once: usize,
     disconnects: bool,
 ) -> Fallible<Vec<usize>> {
-    let mut connecting = Connecting {
-        specs,
-        clients: Vec::new(),
-        ids: vec![0; specs.len()],
-        connected: 0,
-        waiting: 0,
-        disconnects,
-        failed: None,
-    };
-    let mut events = Events::with_capacity(1024);
-    let mut dialed = 0;
-    let (mut progress, mut progress_at) = (0, Instant::now());
-    while connecting.connected < specs.len() {
-        while dialed < specs.len() && connecting.waiting < at_once {
-            let id = connections.dial(specs[dialed].address)?;
-            if connecting.clients.len() <= id {
-                connecting.clients.resize(id + 1, 0);
-            }
-            connecting.clients[id] = dialed;
-            connecting.waiting += 1;
-            dialed += 1;
+    let mut ids = specs.iter().take(at_once).map(|spec| spec.dial(connections)).collect::<io::Result<Vec<_>>>()?;
+    await_total(connections, specs.len(), "clients connected", |connections, id, packet| {
+        let Packet::ConnAck { reason, .. } = packet else { return Ok(0) };
+        if reason != 0 {
+            return Err(format!("CONNECT was refused with {reason:#04x}").into());
         }
-        connections.turn(&mut events, TURN, &mut connecting)?;
-        if let Some(why) = connecting.failed {
-            return Err(why.into());
+        if disconnects {
+            disconnect(connections.out(id));
+            connections.close(id);
         }
-        if connecting.connected > progress {
-            (progress, progress_at) = (connecting.connected, Instant::now());
-        } else if progress_at.elapsed() > PROGRESS_LIMIT {
-            return Err(format!("{progress} of {} clients connected, then silence", specs.len()).into());
-        }
-    }
-    Ok(connecting.ids)
+        ids.extend(specs.get(ids.len()).map(|next| next.dial(connections)).transpose()?);
+        Ok(1)
+    })?;
+    Ok(ids)
 }
 
 /// Connects all clients, `at_once` at a time. Returns their connection ids in the order of `specs`.
@@ -167,7 +165,7 @@ pub fn connect_all(connections: &mut Connections, specs: &[ClientSpec], at_once:
 pub fn connect_and_disconnect(connections: &mut Connections, specs: &[ClientSpec], at_once: usize) -> Fallible<()> {
     connect_clients(connections, specs, at_once, true)?;
     while connections.open() > 0 {
-        connections.turn(&mut Events::with_capacity(1024), TURN, &mut Idle::default())?;
+        turn(connections, TURN, |_, _, _| Ok(()))?;
     }
     Ok(())
 }
@@ -178,8 +176,7 @@ pub fn disconnect_all(connections: &mut Connections, ids: &[usize]) -> Fallible<
         disconnect(connections.out(id));
         connections.close(id);
     }
-    connections.turn(&mut Events::with_capacity(1024), TURN, &mut Idle::default())?;
-    Ok(())
+    turn(connections, TURN, |_, _, _| Ok(())).map(drop)
 }
 
 /// Waits for `time` and ignores all packets.
@@ -188,29 +185,10 @@ pub fn disconnect_all(connections: &mut Connections, ids: &[usize]) -> Fallible<
 /// A connection ends.
 pub fn wait_idle(connections: &mut Connections, time: Duration) -> Fallible<()> {
     let until = Instant::now() + time;
-    let mut idle = Idle::default();
-    let mut events = Events::with_capacity(1024);
     while let Some(left) = until.checked_duration_since(Instant::now()) {
-        connections.turn(&mut events, left.min(TURN), &mut idle)?;
+        turn(connections, left.min(TURN), |_, _, _| Ok(()))?;
     }
-    match idle.failed {
-        Some(why) => Err(why.into()),
-        None => Ok(()),
-    }
-}
-
-/// Ignores all packets.
-#[derive(Default)]
-struct Idle {
-    failed: Option<String>,
-}
-
-impl Callbacks for Idle {
-    fn opened(&mut self, _: &mut Connections, _: usize) {}
-    fn packet(&mut self, _: &mut Connections, _: usize, _: Packet<'_>) {}
-    fn closed(&mut self, _: &mut Connections, _: usize, why: &str) {
-        self.failed.get_or_insert(format!("a connection ended: {why}"));
-    }
+    Ok(())
 }
 
 /// Filters that a client subscribes to.
@@ -222,49 +200,6 @@ pub struct Subscriptions {
     pub filters: Vec<String>,
 }
 
-struct Subscribing<'s> {
-    subscriptions: &'s [Subscriptions],
-    /// By connection id: index of its subscriptions, and number of filters that are sent.
-    state: Vec<Option<(usize, usize)>>,
-    per_packet: usize,
-    qos: u8,
-    answered: usize,
-    failed: Option<String>,
-}
-
-impl Subscribing<'_> {
-    /// Sends the next SUBSCRIBE of a client, if there are filters left.
-    fn send(&mut self, connections: &mut Connections, id: usize) {
-        let Some(Some((index, sent))) = self.state.get_mut(id) else { return };
-        let rest = &self.subscriptions[*index].filters[*sent..];
-        let filters: Vec<&str> = rest.iter().take(self.per_packet).map(String::as_str).collect();
-        if !filters.is_empty() {
-            let version = connections.version();
-            let packet_id = u16::try_from(*sent % 60_000 + 1).unwrap_or(1);
-            *sent += filters.len();
-            subscribe(connections.out(id), version, packet_id, &filters, self.qos);
-        }
-    }
-}
-
-impl Callbacks for Subscribing<'_> {
-    fn opened(&mut self, _: &mut Connections, _: usize) {}
-
-    fn packet(&mut self, connections: &mut Connections, id: usize, packet: Packet<'_>) {
-        if let Packet::SubAck { reasons, .. } = packet {
-            self.answered += reasons.len();
-            if let Some(reason) = reasons.iter().find(|&&reason| reason >= 0x80) {
-                self.failed.get_or_insert(format!("SUBSCRIBE was refused with {reason:#04x}"));
-            }
-            self.send(connections, id);
-        }
-    }
-
-    fn closed(&mut self, _: &mut Connections, _: usize, why: &str) {
-        self.failed.get_or_insert(format!("a connection ended before its SUBACK: {why}"));
-    }
-}
-
 /// Subscribes all filters at `qos`, `per_packet` of them in each SUBSCRIBE. Each client may have `ahead` unanswered SUBSCRIBEs.
 pub fn subscribe_all(
     connections: &mut Connections,
@@ -273,30 +208,29 @@ pub fn subscribe_all(
     per_packet: usize,
     ahead: usize,
 ) -> Fallible<()> {
-    let total: usize = subscriptions.iter().map(|one| one.filters.len()).sum();
-    let state = Vec::new();
-    let mut subscribing = Subscribing { subscriptions, state, per_packet, qos, answered: 0, failed: None };
-    for (index, Subscriptions { id, .. }) in subscriptions.iter().enumerate() {
-        if subscribing.state.len() <= *id {
-            subscribing.state.resize(id + 1, None);
+    let packets = subscriptions.iter().map(|one| (one.id, one.filters.chunks(per_packet).zip((1..=u16::MAX).cycle())));
+    let (mut unsent, version) = (HashMap::<_, _>::from_iter(packets), connections.version());
+    let mut send_next = |connections: &mut Connections, id| {
+        if let Some((filters, packet_id)) = unsent.get_mut(&id).and_then(Iterator::next) {
+            subscribe(
+                connections.out(id),
+                version,
+                packet_id,
+                &Vec::from_iter(filters.iter().map(String::as_str)),
+                qos,
+            );
         }
-        subscribing.state[*id] = Some((index, 0));
-        for _ in 0..ahead {
-            subscribing.send(connections, *id);
-        }
+    };
+    for Subscriptions { id, .. } in subscriptions {
+        (0..ahead).for_each(|_| send_next(connections, *id));
     }
-    let mut events = Events::with_capacity(1024);
-    let (mut progress, mut progress_at) = (0, Instant::now());
-    while subscribing.answered < total {
-        connections.turn(&mut events, TURN, &mut subscribing)?;
-        if let Some(why) = subscribing.failed {
-            return Err(why.into());
+    let total = subscriptions.iter().map(|one| one.filters.len()).sum();
+    await_total(connections, total, "subscriptions answered", |connections, id, packet| {
+        let Packet::SubAck { reasons, .. } = packet else { return Ok(0) };
+        if let Some(reason) = reasons.iter().find(|&&reason| reason >= 0x80) {
+            return Err(format!("SUBSCRIBE was refused with {reason:#04x}").into());
         }
-        if subscribing.answered > progress {
-            (progress, progress_at) = (subscribing.answered, Instant::now());
-        } else if progress_at.elapsed() > PROGRESS_LIMIT {
-            return Err(format!("{progress} of {total} subscriptions answered, then silence").into());
-        }
-    }
-    Ok(())
+        send_next(connections, id);
+        Ok(reasons.len())
+    })
 }

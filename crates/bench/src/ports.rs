@@ -10,9 +10,11 @@ use crate::Fallible;
 
 /// These lie below the ephemeral ports of Linux, so no socket gets the port of a stopped broker from the kernel.
 const CANDIDATES: Range<u16> = 20_000..30_000;
+/// The first one is the port between nodes for names without a number.
+const NODE_PORTS: Range<u16> = 4_370..6_370;
 /// The ports that were handed out last. Their brokers may not listen yet, so they still look free.
-static RECENT: Mutex<VecDeque<[u16; 4]>> = Mutex::new(VecDeque::new());
-const RECENT_MAX: usize = 64;
+static RECENT: Mutex<VecDeque<u16>> = Mutex::new(VecDeque::new());
+const RECENT_MAX: usize = 320;
 
 /// The ports of a broker.
 #[derive(Clone, Copy)]
@@ -23,48 +25,33 @@ pub struct Ports {
     pub tls: u16,
     /// WebSocket.
     pub web: u16,
+    /// The HTTP API.
+    pub api: u16,
+    between_nodes: u16,
 }
 
 impl Ports {
-    /// Finds free ports. The port between nodes that results from the node's name is free too.
     pub(crate) fn free() -> Fallible<Ports> {
-        loop {
-            // All are held at once, so that they differ.
-            let held = [free_port()?, free_port()?, free_port()?];
-            let ports = Ports { plain: held[0].1, tls: held[1].1, web: held[2].1 };
-            let between_nodes = FIRST_NODE_PORT + ports.node_number();
-            let all = [ports.plain, ports.tls, ports.web, between_nodes];
-            let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
-            if !recent.iter().flatten().any(|port| all.contains(port))
-                && TcpListener::bind(("127.0.0.1", between_nodes)).is_ok()
-            {
-                recent.push_front(all);
-                recent.truncate(RECENT_MAX);
-                return Ok(ports);
-            }
-        }
+        let [plain, tls, web, api] = [(); 4].map(|()| free_port(CANDIDATES));
+        Ok(Ports { plain: plain?, tls: tls?, web: web?, api: api?, between_nodes: free_port(NODE_PORTS)? })
     }
 
-    /// Returns the number in the node's name.
-    fn node_number(self) -> u16 {
-        self.plain % 2000
+    /// Returns the node name whose number results in the port between nodes.
+    pub(crate) fn node_name(self) -> String {
+        format!("bench{}@127.0.0.1", self.between_nodes - NODE_PORTS.start)
     }
-}
-
-/// The port between nodes, for names without a number.
-const FIRST_NODE_PORT: u16 = 4370;
-
-/// Returns a node name whose number gives the node a port of its own between nodes.
-pub(crate) fn node_name(ports: Ports) -> String {
-    format!("bench{}@127.0.0.1", ports.node_number())
 }
 
 /// The search begins at a random port, so that benchmarks can run side by side.
-fn free_port() -> Fallible<(TcpListener, u16)> {
-    let first = RandomState::new().hash_one(()) as usize % CANDIDATES.len();
-    let mut ports = CANDIDATES.cycle().skip(first).take(CANDIDATES.len());
-    let found = ports.find_map(|port| Some((TcpListener::bind(("127.0.0.1", port)).ok()?, port)));
-    found.ok_or_else(|| format!("no port in {CANDIDATES:?} is free on loopback").into())
+fn free_port(range: Range<u16>) -> Fallible<u16> {
+    let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut ports =
+        range.clone().cycle().skip(RandomState::new().hash_one(()) as usize % range.len()).take(range.len());
+    let found = ports.find(|port| !recent.contains(port) && TcpListener::bind(("127.0.0.1", *port)).is_ok());
+    let port = found.ok_or_else(|| format!("no port in {range:?} is free on loopback"))?;
+    recent.push_front(port);
+    recent.truncate(RECENT_MAX);
+    Ok(port)
 }
 
 #[cfg(test)]
@@ -74,8 +61,9 @@ mod tests {
     #[test]
     fn the_ports_of_brokers_differ_and_are_not_ephemeral() {
         let brokers = [(); 14].map(|()| Ports::free().unwrap());
-        let ports = std::collections::BTreeSet::from_iter(brokers.iter().flat_map(|it| [it.plain, it.tls, it.web]));
-        assert_eq!(ports.len(), 42);
+        let ports =
+            std::collections::BTreeSet::from_iter(brokers.iter().flat_map(|it| [it.plain, it.tls, it.web, it.api]));
+        assert_eq!(ports.len(), 56);
         assert!(ports.iter().all(|port| *port < 32_768), "{ports:?}");
     }
 }

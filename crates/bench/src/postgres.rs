@@ -6,11 +6,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator;
-use postgres_protocol::IsNull;
 use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
-
-const STATEMENT: &str = "prepared";
 
 pub(crate) struct Postgres {
     stream: TcpStream,
@@ -35,31 +32,6 @@ impl Postgres {
     pub fn query(&mut self, sql: &str) -> io::Result<Vec<Vec<String>>> {
         frontend::query(sql, &mut self.out)?;
         self.exchange()
-    }
-
-    /// Runs a query whose result is one number.
-    pub fn number(&mut self, sql: &str) -> io::Result<u64> {
-        self.query(sql)?.concat().concat().parse().map_err(io::Error::other)
-    }
-
-    /// Prepares the one statement of [`Postgres::execute`].
-    pub fn prepare(&mut self, sql: &str) -> io::Result<()> {
-        frontend::parse(STATEMENT, sql, [], &mut self.out)?;
-        frontend::sync(&mut self.out);
-        self.exchange().map(drop)
-    }
-
-    /// Runs the prepared statement in one round trip, with parameters as text.
-    pub fn execute(&mut self, parameters: &[Vec<u8>]) -> io::Result<()> {
-        let write = |value: &Vec<u8>, out: &mut BytesMut| {
-            out.extend_from_slice(value);
-            Ok(IsNull::No)
-        };
-        frontend::bind("", STATEMENT, [], parameters, write, [], &mut self.out)
-            .map_err(|_| io::Error::other("the parameters are too large"))?;
-        frontend::execute("", 0, &mut self.out)?;
-        frontend::sync(&mut self.out);
-        self.exchange().map(drop)
     }
 
     /// Sends the output, and reads until the server is ready again. The connection is unusable after an error.

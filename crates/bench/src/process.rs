@@ -4,7 +4,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
+
+use crate::Fallible;
+use crate::daemon::output_of;
 
 /// The kernel's unit of `utime` and `stime` on every Linux that this runs on (USER_HZ).
 const TICKS_PER_SECOND: u64 = 100;
@@ -23,11 +27,6 @@ pub fn cpu(pid: u32) -> io::Result<Duration> {
     };
     let time = Duration::new(time.tv_sec as u64, time.tv_nsec as u32);
     is_read.then_some(time).ok_or_else(|| invalid(&format!("there is no process {pid}")))
-}
-
-/// Returns the CPU time of the calling thread.
-pub fn thread_cpu() -> io::Result<Duration> {
-    scheduled_time(Path::new("/proc/thread-self"))
 }
 
 /// Returns the CPU time of each thread of these processes, by its directory in `/proc`.
@@ -135,6 +134,14 @@ fn bytes_in(file: &str, key: &str) -> io::Result<u64> {
     Ok(kib.ok_or_else(|| invalid("no resident memory"))? * 1024)
 }
 
+/// Returns the bytes that the open TCP connections of these processes have received.
+pub fn received(pids: &[u32]) -> Fallible<u64> {
+    let sockets = output_of(Command::new("ss").arg("-tinpHO"))?;
+    let own = sockets.lines().filter(|line| pids.iter().any(|pid| line.contains(&format!("pid={pid},"))));
+    let words = own.flat_map(str::split_whitespace);
+    Ok(words.filter_map(|word| word.strip_prefix("bytes_received:")?.parse::<u64>().ok()).sum())
+}
+
 /// Returns the process that listens on a TCP port of this host, if this user may inspect it.
 pub fn listener(port: u16) -> Option<u32> {
     let mut inodes = Vec::new();
@@ -149,14 +156,13 @@ pub fn listener(port: u16) -> Option<u32> {
             }
         }
     }
-    let pids = fs::read_dir("/proc").ok()?.filter_map(|e| e.ok()?.file_name().to_str()?.parse::<u32>().ok());
+    let mut pids = fs::read_dir("/proc").ok()?.filter_map(|e| e.ok()?.file_name().to_str()?.parse::<u32>().ok());
     let owns = |pid: &u32| {
         let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten();
         files
             .filter_map(|file| fs::read_link(file.ok()?.path()).ok())
             .any(|link| inodes.iter().any(|inode| link.as_os_str() == inode.as_str()))
     };
-    let mut pids = pids;
     pids.find(owns)
 }
 

@@ -1,7 +1,6 @@
-//! The report of a comparison: lines for the terminal, and a Markdown page with plots.
+//! The report of all loads: tables for the terminal, and a Markdown page with plots.
 
-mod bars;
-pub(crate) mod capacity;
+mod capacity;
 mod curves;
 mod goals;
 mod markup;
@@ -12,38 +11,19 @@ use std::path::Path;
 use std::process::Command;
 use std::{fs, io};
 
+use crate::daemon::output_of;
+use crate::load::{Goal, Load};
 use crate::results::Results;
-use crate::scenarios::{Goal, SCENARIOS, Scenario, Topic};
 use crate::series::{SPREAD_MAX, Series, short};
+use crate::tables;
 pub(crate) use goals::section as goals;
 use markup::section;
-
-/// The charts: file name, title and metrics.
-const PLOTS: &[(&str, &str, &[&str])] = &[
-    (
-        "throughput",
-        "Per second of the broker's CPU, as a share of the best",
-        &[
-            "per_cpu_second",
-            "subscribes_per_cpu_second",
-            "fetched_per_cpu_second",
-            "in_per_cpu_second",
-            "drained_per_cpu_second",
-        ],
-    ),
-    ("latency", "Latency, as a share of the slowest", &["p50_us", "p99_us"]),
-    (
-        "memory",
-        "Resident bytes each, as a share of the largest",
-        &["bytes_per_connection", "bytes_per_subscription", "bytes_per_message"],
-    ),
-];
 
 /// Writes the page, all values as JSON beside it, and the plots into a directory of the same name.
 pub(crate) fn write(results: &Results, file: &Path) -> io::Result<()> {
     let directory = file.with_extension("");
     fs::create_dir_all(&directory)?;
-    fs::write(file.with_extension("json"), results.to_json().to_string())?;
+    fs::write(file.with_extension("json"), serde_json::to_string(results)?)?;
     let image = |name: &str, title: &str, drawing: Option<String>| -> io::Result<String> {
         let Some(drawing) = drawing else { return Ok(String::new()) };
         fs::write(directory.join(format!("{name}.svg")), drawing)?;
@@ -51,47 +31,25 @@ pub(crate) fn write(results: &Results, file: &Path) -> io::Result<()> {
     };
     let mut page = introduction(results) + &sizing::table(results);
     page += &image("sizing", "Cores by message rate, and memory by clients", sizing::plot(results))?;
+    page += &image("capacity", "Rate and backlog by the number of nodes", capacity::plot(results))?;
     page += &sizing::inputs(results);
     page += &goals(results);
-    page.extend(Topic::ALL.map(|(topic, title)| overview(results, topic, title)));
-    page += &baselines(results);
+    let mut loads: Vec<&Load> = results.loads().collect();
+    while let Some(title) = loads.first().map(|load| load.section()) {
+        page += &table(results, title, &Vec::from_iter(loads.extract_if(.., |load| load.section() == title)));
+    }
     page += &kernel(results);
-    page += &problems(results);
-    page += &details(results);
-    for (name, title, metrics) in PLOTS {
-        page += &image(name, title, bars::draw(title, results, metrics))?;
-    }
-    fs::write(file, page)
-}
-
-/// Returns the results of a load for the terminal.
-pub(crate) fn summary(results: &Results, load: &Scenario) -> String {
-    let mut text = format!("{} ({})\n", load.name, load.about);
-    for metric in load.metrics {
-        let (mut values, mut leads) = (String::new(), String::new());
-        for broker in results.names() {
-            let series = results.series(load.name, broker, metric.metric);
-            values.extend(series.median().map(|_| format!("  {broker} {series}")));
-        }
-        for peer in results.peers() {
-            let lead = results.lead(load.name, peer, metric);
-            leads.extend(lead.median().map(|_| format!("  × {peer} {}", lead.with_spread())));
-        }
-        for (words, line) in [(metric.words, values), ("", leads)].iter().filter(|(_, line)| !line.is_empty()) {
-            text += &format!("  {words:28}{line}\n");
-        }
-    }
-    let share = results.share(load);
-    text.extend(share.median().and(load.baseline).map(|name| format!("  against {name}: {}\n", share.with_spread())));
-    text.extend(results.problems(load.name).iter().map(|problem| format!("  {problem}\n")));
-    text
+    let problems = problems(results, tables::all());
+    let none = "No run failed, and no message was lost, duplicated, reordered or changed.\n";
+    fs::write(file, format!("{page}\n## Failures\n\n{}", if problems.is_empty() { none } else { &problems }))
 }
 
 fn introduction(results: &Results) -> String {
     let brokers: Vec<String> = results.brokers.iter().map(|(name, version)| format!("{name} {version}")).collect();
     format!(
         "# Benchmarks\n\n- machine: {}\n- brokers: {}\n- {}\n\n\
-         `docs/dev/benchmarks/comparison.md` describes the method. Figures are medians of the rounds. A column `×` says how many times better {} is. \
+         `docs/dev/benchmarks/comparison.md` describes the method. Figures are medians of the rounds, with their range. A column `×` says how \
+         many times better {} is, and `÷ baseline` divides its figure by that of the simpler load. \
          The brackets of a ratio have its spread and its number of rounds. The spread is the width of the median's 90 % confidence \
          interval, relative to the median. † marks a ratio whose spread did not fall below {:.0} %.\n",
         machine(),
@@ -102,45 +60,35 @@ fn introduction(results: &Results) -> String {
     )
 }
 
-fn median(series: &Series) -> String {
-    series.median().map(short).unwrap_or_default()
-}
-
-fn marked(ratio: &Series) -> String {
-    median(ratio) + if ratio.is_unsettled() { " †" } else { "" }
-}
-
-/// Returns the main figures of a topic, with the subject's lead over each peer.
-fn overview(results: &Results, topic: Topic, title: &str) -> String {
+/// Returns the figures of these loads with all brokers, and their ratios. Columns without a value are left out.
+pub(crate) fn table(results: &Results, title: &str, loads: &[&Load]) -> String {
+    let mut heads = Vec::from_iter(["load", "figure"].into_iter().chain(results.names()).map(str::to_owned));
+    heads.extend(results.peers().map(|peer| format!("× {peer}")).chain(["÷ baseline".to_owned()]));
     let mut rows = Vec::new();
-    for load in results.loads().filter(|load| load.topic() == topic) {
-        let mut about = load.about.to_owned();
-        for metric in load.metrics.iter().filter(|metric| metric.goal != Goal::Neither) {
-            let own = results.own(load.name, metric.metric);
-            let own = if metric.goal == Goal::Ratio { marked(&own) } else { median(&own) };
-            let mut row = vec![std::mem::take(&mut about), metric.words.to_owned(), own];
-            row.extend(results.peers().map(|peer| marked(&results.lead(load.name, peer, metric))));
+    for load in loads {
+        let mut about = format!("{} (`{}`)", load.about, load.name);
+        for metric in load.metrics {
+            let mut row = vec![std::mem::take(&mut about), metric.words.to_owned()];
+            let shown =
+                |series: Series| if metric.goal == Goal::Ratio { series.with_spread() } else { series.to_string() };
+            row.extend(results.names().map(|broker| shown(results.series(load.name, broker, metric.metric))));
+            row.extend(results.peers().map(|peer| results.lead(load.name, peer, metric).with_spread()));
+            row.push(results.share(load, metric.metric).with_spread());
             rows.push(row);
         }
     }
-    let peers: String = results.peers().map(|peer| format!(" | × {peer}")).collect();
-    section(title, &format!("load | figure | {}{peers}", results.subject()), rows)
-}
-
-fn baselines(results: &Results) -> String {
-    let row = |load: &Scenario| {
-        let share = results.share(load);
-        share.median().map(|_| vec![load.about.to_owned(), share.with_spread()])
-    };
-    section("More cores and more nodes", "load | efficiency", results.loads().filter_map(row))
+    let used = Vec::from_iter((0..heads.len()).filter(|&at| rows.iter().any(|row| row[at] != "–")));
+    let cells = |row: &Vec<String>| Vec::from_iter(used.iter().map(|&at| row[at].clone()));
+    section(title, &cells(&heads).join(" | "), rows.iter().map(cells))
 }
 
 /// Returns the figures that show whether the kernel is the limit.
 fn kernel(results: &Results) -> String {
-    let row = |load: &Scenario| {
+    let row = |load: &Load| {
         let mut row = vec![load.about.to_owned()];
         for metric in ["cpu_us_per_message", "kernel_share", "page_faults"] {
-            row.extend([results.subject(), "Relay"].map(|broker| median(&results.series(load.name, broker, metric))));
+            let median = |broker| results.series(load.name, broker, metric).median().map(short).unwrap_or_default();
+            row.extend([results.subject(), "Relay"].map(median));
         }
         row
     };
@@ -150,52 +98,48 @@ fn kernel(results: &Results) -> String {
     section("Time in the kernel", heads, loads.map(row))
 }
 
-fn problems(results: &Results) -> String {
-    let mut list = String::new();
-    for load in SCENARIOS {
-        list.extend(results.problems(load.name).iter().map(|problem| format!("- {}: {problem}\n", load.about)));
-    }
-    let none = "No run failed, and no message was lost, duplicated, reordered or changed.\n";
-    format!("\n## Failures\n\n{}", if list.is_empty() { none } else { &list })
-}
-
-/// Returns all figures of all brokers with their ranges, and all ratios with their spreads.
-fn details(results: &Results) -> String {
-    let mut rows = Vec::new();
-    for load in results.loads() {
-        for metric in load.metrics {
-            let mut row = vec![format!("`{}`", load.name), metric.words.to_owned()];
-            row.extend(results.names().map(|broker| results.series(load.name, broker, metric.metric).to_string()));
-            row.extend(results.peers().map(|peer| results.lead(load.name, peer, metric).with_spread()));
-            rows.push(row);
-        }
-    }
-    let mut heads = "load | figure".to_owned();
-    heads.extend(results.names().map(|broker| format!(" | {broker}")));
-    heads.extend(results.peers().map(|peer| format!(" | × {peer}")));
-    section("All figures", &heads, rows)
+/// Returns a list of the failed runs and faulty deliveries of these loads.
+pub(crate) fn problems<'l>(results: &Results, loads: impl Iterator<Item = &'l Load>) -> String {
+    loads
+        .flat_map(|load| results.problems(load.name).into_iter().map(|it| format!("- `{}`: {it}\n", load.name)))
+        .collect()
 }
 
 /// Returns the time and the command line of this run.
 pub(crate) fn command() -> String {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    format!("{} UTC: `emqx_bench {}`", output_of("date", &["-u", "+%F %R"]), words.join(" "))
-}
-
-/// Returns the output of a program, or nothing if it fails.
-fn output_of(program: &str, args: &[&str]) -> String {
-    let output = Command::new(program).args(args).output();
-    output.map(|o| String::from_utf8_lossy(&o.stdout).trim().to_owned()).unwrap_or_default()
+    let time = output_of(Command::new("date").args(["-u", "+%F %R"])).unwrap_or_default();
+    format!("{} UTC: `emqx_bench {}`", time.trim(), words.join(" "))
 }
 
 /// Returns the processors and the kernel of this host.
-pub(crate) fn machine() -> String {
-    let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let models: Vec<&str> = cpuinfo
-        .lines()
-        .filter(|line| line.starts_with("model name"))
-        .filter_map(|line| Some(line.split_once(':')?.1.trim()))
-        .collect();
-    let kernel = output_of("uname", &["-sr"]);
-    format!("{} × {}, {kernel}", models.len(), models.first().unwrap_or(&"unknown processor"))
+fn machine() -> String {
+    let [cpuinfo, kernel] = ["cpuinfo", "sys/kernel/osrelease"]
+        .map(|file| fs::read_to_string(Path::new("/proc").join(file)).unwrap_or_default());
+    let lines = cpuinfo.lines().filter(|line| line.starts_with("model name"));
+    let models: Vec<&str> = lines.filter_map(|line| Some(line.split_once(':')?.1.trim())).collect();
+    format!("{} × {}, Linux {}", models.len(), models.first().unwrap_or(&"unknown processor"), kernel.trim())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::results::tests::speeds;
+
+    #[test]
+    fn a_table_relates_a_load_to_its_peers_and_its_baseline_and_has_no_empty_column() {
+        let rows: [(_, _, &[f64]); 4] = [
+            ("idle", "absent", &[1.0]),
+            ("rule-none", "peer", &[2.0]),
+            ("rule-none", "ours", &[6.0]),
+            ("rule-web", "ours", &[3.0]),
+        ];
+        let text = table(&speeds(&rows), "Rules", &["rule-none", "rule-web"].map(|name| tables::named(name).unwrap()));
+        assert!(text.contains("| load | figure | ours | peer | × peer | ÷ baseline |\n"), "{text}");
+        assert!(
+            text.contains("(`rule-none`) | messages per CPU-second | 6.00 | 2.00 | 3.00 † (n=1) | – |\n"),
+            "{text}"
+        );
+        assert!(text.ends_with("(`rule-web`) | messages per CPU-second | 3.00 | – | – | 0.50 † (n=1) |\n"), "{text}");
+    }
 }

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
-use crate::Fallible;
-use crate::scenarios::{FAULTS, Goal, Metric, SCENARIOS, Scenario};
+use crate::load::{FAULTS, Goal, Load, Metric};
 use crate::series::Series;
+use crate::tables;
 
-/// The metric by which a load is compared with its baseline.
+/// The metric whose ratio to the baseline must settle.
 pub(crate) const SPEED: &str = "per_cpu_second";
 
 type ByName<T> = BTreeMap<String, T>;
 
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Results {
     /// Name and version of each broker. The last one is the subject, which is compared with the others.
     pub brokers: Vec<(String, String)>,
@@ -26,19 +26,6 @@ pub(crate) struct Results {
 }
 
 impl Results {
-    pub fn to_json(&self) -> Value {
-        json!({ "brokers": self.brokers, "commands": self.commands, "failures": self.failures, "values": self.values })
-    }
-
-    pub fn from_json(json: &Value) -> Fallible<Results> {
-        Ok(Results {
-            brokers: serde_json::from_value(json["brokers"].clone())?,
-            commands: serde_json::from_value(json["commands"].clone())?,
-            failures: serde_json::from_value(json["failures"].clone())?,
-            values: serde_json::from_value(json["values"].clone())?,
-        })
-    }
-
     /// Adds a broker as the new subject.
     pub fn add_broker(&mut self, name: &str, version: &str) {
         self.brokers.retain(|(known, _)| known != name);
@@ -57,8 +44,8 @@ impl Results {
     }
 
     /// Returns the loads that have values.
-    pub fn loads(&self) -> impl Iterator<Item = &'static Scenario> {
-        SCENARIOS.iter().filter(|load| self.values.contains_key(load.name))
+    pub fn loads(&self) -> impl Iterator<Item = &'static Load> {
+        tables::all().filter(|load| self.values.contains_key(load.name))
     }
 
     pub fn subject(&self) -> &str {
@@ -94,14 +81,14 @@ impl Results {
         }
     }
 
-    /// Returns the speed of the subject relative to the baseline of a load.
-    pub fn share(&self, load: &Scenario) -> Series {
-        let share = |baseline| self.own(load.name, SPEED).over(&self.own(baseline, SPEED));
+    /// Returns a value of the subject relative to the baseline of a load.
+    pub fn share(&self, load: &Load, metric: &str) -> Series {
+        let share = |baseline| self.own(load.name, metric).over(&self.own(baseline, metric));
         load.baseline.map(share).unwrap_or_default()
     }
 
     /// True if a ratio is unsettled that uses the values of this broker in this load.
-    pub fn is_unsettled(&self, load: &Scenario, broker: &str) -> bool {
+    pub fn is_unsettled(&self, load: &Load, broker: &str) -> bool {
         let against = |peer: &str| load.metrics.iter().any(|metric| self.lead(load.name, peer, metric).is_unsettled());
         if broker != self.subject() {
             return against(broker);
@@ -109,7 +96,7 @@ impl Results {
         let mut related = self.loads().filter(|other| other.name == load.name || other.baseline == Some(load.name));
         let mut ratios = load.metrics.iter().filter(|metric| metric.goal == Goal::Ratio);
         self.peers().any(against)
-            || related.any(|other| self.share(other).is_unsettled())
+            || related.any(|other| self.share(other, SPEED).is_unsettled())
             || ratios.any(|metric| self.own(load.name, metric.metric).is_unsettled())
     }
 
@@ -132,7 +119,7 @@ impl Results {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::scenarios::named;
+    use crate::tables::named;
 
     /// Returns results with these speeds of loads and brokers.
     pub fn speeds(rows: &[(&str, &str, &[f64])]) -> Results {
@@ -150,7 +137,7 @@ pub(crate) mod tests {
         let lead = |peer, goal| results.lead("shared", peer, &Metric { metric: SPEED, words: "", goal }).median();
         assert_eq!([lead("peer", Goal::Higher), lead("peer", Goal::Lower)], [Some(4.0), Some(0.25)]);
         assert_eq!([lead("peer", Goal::Neither), lead("absent", Goal::Higher)], [None, None]);
-        assert_eq!(Results::from_json(&results.to_json()).unwrap(), results);
+        assert_eq!(serde_json::from_str::<Results>(&serde_json::to_string(&results).unwrap()).unwrap(), results);
     }
 
     #[test]
@@ -162,14 +149,14 @@ pub(crate) mod tests {
             ("across-q0", "ours", &[2.0, 2.0, 2.0]),
         ];
         let results = speeds(&rows);
-        assert_eq!(results.share(named("across-q0").unwrap()).0, [0.5, 0.25, 0.5]);
+        assert_eq!(results.share(named("across-q0").unwrap(), SPEED).0, [0.5, 0.25, 0.5]);
         let unsettled = rows.map(|(load, broker, _)| results.is_unsettled(named(load).unwrap(), broker));
         assert_eq!(unsettled, [false, true, false, true]);
     }
 
     #[test]
     fn each_baseline_is_a_load_without_a_baseline() {
-        for baseline in SCENARIOS.iter().filter_map(|load| load.baseline) {
+        for baseline in tables::all().filter_map(|load| load.baseline) {
             assert_eq!(named(baseline).unwrap().baseline, None);
         }
     }

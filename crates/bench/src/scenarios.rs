@@ -1,38 +1,22 @@
 //! The loads of the broker comparison. Each connects its own clients, measures one thing and verifies every payload.
 
 mod clients;
-pub(crate) mod devices;
 mod flow;
-mod metrics;
-mod options;
 mod peaks;
 mod probe;
 mod retained;
-mod rounds;
-mod scenario;
 mod state;
 mod storms;
 
 use std::convert::identity;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use mio::Events;
-
-use crate::Fallible;
-use crate::connections::{Callbacks, Connections};
-use crate::fleet::{ClientSpec, wait_idle};
-use crate::verify::{Faults, Header, Order, Payload, SequenceCheck};
-use crate::wire::{Ack, Packet, PublishTemplate, subscribe};
-use clients::connect_clean;
-use flow::{FAN_64K, Flow, PAIRS_4K, PAIRS_256K, Shape};
-pub use metrics::{FAULTS, Goal, Metric, Metrics, figures};
-use metrics::{faults, higher, lower, noted, ratio};
-pub(crate) use metrics::{micros, throughput};
-pub use options::RunOptions;
+use crate::cluster::Needs;
+use crate::fleet::ClientSpec;
+use crate::load::{Load, Metric, higher, load, lower, noted, ratio};
+pub(crate) use flow::Flow;
+use flow::{FAN_64K, PAIRS_4K, PAIRS_256K, Shape, devices, devices_in};
 use retained::retained;
-pub use rounds::await_request;
-use scenario::load;
-pub use scenario::{Needs, Scenario, Topic};
 pub(crate) use state::queues;
 
 /// Time after which a broker has no more background work, so that its memory can be measured.
@@ -82,28 +66,27 @@ const SUBSCRIPTIONS: &[Metric] = &[
 ];
 
 /// All scenarios.
-pub const SCENARIOS: &[Scenario] = &[
+pub(crate) const SCENARIOS: &[Load] = &[
     load("pairs-q0", "1→1, 50 pairs, QoS 0", THROUGHPUT, |s| Flow::pairs(0).run(s)).with_relay(),
     load("two-q0", "1→1, 50 pairs, QoS 0, two cores", THROUGHPUT, |s| Flow::pairs(0).run(s))
         .with_needs(Needs::TwoCores)
         .with_baseline("pairs-q0"),
     load("local-q0", "1→1 on one of three nodes, QoS 0", THROUGHPUT, |s| Flow::pairs(0).run(s))
-        .with_needs(Needs::Cluster)
+        .on_nodes(3)
         .with_baseline("pairs-q0"),
     load("across-q0", "1→1 across three nodes, QoS 0", THROUGHPUT, |s| Flow::pairs(0).across(s))
-        .with_needs(Needs::Cluster)
+        .on_nodes(3)
         .with_baseline("pairs-q0"),
     load("pairs-q1", "1→1, 50 pairs, QoS 1", THROUGHPUT, |s| Flow::pairs(1).run(s)).with_relay(),
     load("two-q1", "1→1, 50 pairs, QoS 1, two cores", THROUGHPUT, |s| Flow::pairs(1).run(s))
         .with_needs(Needs::TwoCores)
         .with_baseline("pairs-q1"),
     load("local-q1", "1→1 on one of three nodes, QoS 1", THROUGHPUT, |s| Flow::pairs(1).run(s))
-        .with_needs(Needs::Cluster)
+        .on_nodes(3)
         .with_baseline("pairs-q1"),
-    load("quorum-q1", "1→1, 50 pairs, QoS 1, `quorum`", DURABLE, |s| Flow::pairs(1).durable(s))
-        .with_needs(Needs::Quorum),
+    load("quorum-q1", "1→1, 50 pairs, QoS 1, `quorum`", DURABLE, |s| Flow::pairs(1).durable(s)).with_needs(Needs::Disk),
     load("across-q1", "1→1 across three nodes, QoS 1", THROUGHPUT, |s| Flow::pairs(1).across(s))
-        .with_needs(Needs::Cluster)
+        .on_nodes(3)
         .with_baseline("pairs-q1"),
     load("pairs-q2", "1→1, 50 pairs, QoS 2", THROUGHPUT, |s| Flow::pairs(2).run(s)),
     load("fan-out", "fan-out 1→200, QoS 0", THROUGHPUT, |s| Flow::new(Shape::FanOut(200), 0).run(s)).with_relay(),
@@ -124,20 +107,20 @@ pub const SCENARIOS: &[Scenario] = &[
     }),
     load("pairs-256k", "8 pairs, 256 KiB, QoS 1", LARGE, |s| PAIRS_256K.run(s)).with_large_messages().with_relay(),
     load("across-256k", "8 pairs, 256 KiB, QoS 1, across two nodes", LARGE, |s| PAIRS_256K.across(s))
-        .with_needs(Needs::TwoNodes)
+        .on_nodes(2)
         .with_baseline("pairs-256k"),
     load("quorum-256k", "8 pairs, 256 KiB, QoS 1, `quorum`", DURABLE, |s| PAIRS_256K.durable(s))
-        .with_needs(Needs::Quorum),
+        .with_needs(Needs::Disk),
     load("pairs-4k", "50 pairs, 4 KiB, QoS 1", LARGE, |s| PAIRS_4K.run(s)).with_large_messages().with_relay(),
     load("across-4k", "50 pairs, 4 KiB, QoS 1, across two nodes", LARGE, |s| PAIRS_4K.across(s))
-        .with_needs(Needs::TwoNodes)
+        .on_nodes(2)
         .with_baseline("pairs-4k"),
-    load("quorum-4k", "50 pairs, 4 KiB, QoS 1, `quorum`", DURABLE, |s| PAIRS_4K.durable(s)).with_needs(Needs::Quorum),
+    load("quorum-4k", "50 pairs, 4 KiB, QoS 1, `quorum`", DURABLE, |s| PAIRS_4K.durable(s)).with_needs(Needs::Disk),
     load("fan-64k", "1→100, 64 KiB, QoS 0", LARGE, |s| FAN_64K.run(s)).with_large_messages().with_relay(),
     load("across-64k", "1→100, 64 KiB, QoS 0, across two nodes", LARGE, |s| FAN_64K.across(s))
-        .with_needs(Needs::TwoNodes)
+        .on_nodes(2)
         .with_baseline("fan-64k"),
-    load("quorum-64k", "1→100, 64 KiB, QoS 1, `quorum`", DURABLE, |s| FAN_64K.durable(s)).with_needs(Needs::Quorum),
+    load("quorum-64k", "1→100, 64 KiB, QoS 1, `quorum`", DURABLE, |s| FAN_64K.durable(s)).with_needs(Needs::Disk),
     load("beside-256k", "small messages beside 400/s of 256 KiB", BESIDE, |s| {
         PAIRS_256K.at_rate(400.0).noticed(&s.at_least(PERCENTILE_MS))
     })
@@ -148,36 +131,38 @@ pub const SCENARIOS: &[Scenario] = &[
     })
     .with_large_messages()
     .with_relay(),
-    load("devices-q0", "2,000 pairs, 20,000/s, QoS 0", DEVICES, |s| devices::pairs(s, 0, 20_000.0)).with_relay(),
+    load("devices-q0", "2,000 pairs, 20,000/s, QoS 0", DEVICES, |s| devices(s, 0, 20_000.0)).with_relay(),
     load("devices-two-q0", "4,000 pairs, 40,000/s, QoS 0, two cores", THROUGHPUT, |s| {
-        devices::pairs(&s.doubled(), 0, 40_000.0)
+        devices(&s.doubled(), 0, 40_000.0)
     })
     .with_needs(Needs::TwoCores)
     .with_baseline("devices-q0"),
-    load("devices-q1", "2,000 pairs, 10,000/s, QoS 1", DEVICES, |s| devices::pairs(s, 1, 10_000.0)).with_relay(),
+    load("devices-q1", "2,000 pairs, 10,000/s, QoS 1", DEVICES, |s| devices(s, 1, 10_000.0)).with_relay(),
     load("devices-two-q1", "4,000 pairs, 20,000/s, QoS 1, two cores", THROUGHPUT, |s| {
-        devices::pairs(&s.doubled(), 1, 20_000.0)
+        devices(&s.doubled(), 1, 20_000.0)
     })
     .with_needs(Needs::TwoCores)
     .with_baseline("devices-q1"),
-    load("devices-quorum", "2,000 pairs, 10,000/s, QoS 1, `quorum`", DEVICES, |s| devices::durable(s, 10_000.0))
-        .with_needs(Needs::Quorum)
-        .with_baseline("devices-q1"),
-    load("devices-in-q0", "4,000 devices→1, 20,000/s, QoS 0", DEVICES, |s| devices::fan_in(s, 4_000, 0)).with_relay(),
-    load("devices-in-q1", "4,000 devices→1, 20,000/s, QoS 1", DEVICES, |s| devices::fan_in(s, 4_000, 1)).with_relay(),
+    load("devices-quorum", "2,000 pairs, 10,000/s, QoS 1, `quorum`", DEVICES, |s| {
+        Flow::devices(s, 1, 10_000.0).persistent(s)
+    })
+    .with_needs(Needs::Disk)
+    .with_baseline("devices-q1"),
+    load("devices-in-q0", "4,000 devices→1, 20,000/s, QoS 0", DEVICES, |s| devices_in(s, 4_000, 0)).with_relay(),
+    load("devices-in-q1", "4,000 devices→1, 20,000/s, QoS 1", DEVICES, |s| devices_in(s, 4_000, 1)).with_relay(),
     load(
         "devices-many",
         "up to 100,000 devices→1, 20,000/s, QoS 0",
         &[DELIVERIES, noted("devices", "devices within the limit of open files")],
-        |s| devices::fan_in(s, 100_000, 0),
+        |s| devices_in(s, 100_000, 0),
     ),
-    load("devices-tls-q0", "2,000 pairs, 10,000/s, QoS 0, TLS", THROUGHPUT, |s| devices::pairs(s, 0, 10_000.0))
+    load("devices-tls-q0", "2,000 pairs, 10,000/s, QoS 0, TLS", THROUGHPUT, |s| devices(s, 0, 10_000.0))
         .with_needs(Needs::Tls),
-    load("devices-tls-q1", "2,000 pairs, 5,000/s, QoS 1, TLS", THROUGHPUT, |s| devices::pairs(s, 1, 5_000.0))
+    load("devices-tls-q1", "2,000 pairs, 5,000/s, QoS 1, TLS", THROUGHPUT, |s| devices(s, 1, 5_000.0))
         .with_needs(Needs::Tls),
-    load("devices-ws-q0", "2,000 pairs, 10,000/s, QoS 0, WebSocket", THROUGHPUT, |s| devices::pairs(s, 0, 10_000.0))
+    load("devices-ws-q0", "2,000 pairs, 10,000/s, QoS 0, WebSocket", THROUGHPUT, |s| devices(s, 0, 10_000.0))
         .with_needs(Needs::WebSocket),
-    load("devices-ws-q1", "2,000 pairs, 5,000/s, QoS 1, WebSocket", THROUGHPUT, |s| devices::pairs(s, 1, 5_000.0))
+    load("devices-ws-q1", "2,000 pairs, 5,000/s, QoS 1, WebSocket", THROUGHPUT, |s| devices(s, 1, 5_000.0))
         .with_needs(Needs::WebSocket),
     load("latency-q0", "5,000/s over 50 pairs, QoS 0", LATENCY, |s| {
         Flow::pairs(0).at_rate(5_000.0).run(&s.at_least(PERCENTILE_MS))
@@ -193,7 +178,7 @@ pub const SCENARIOS: &[Scenario] = &[
     .with_relay(),
     load("connects", "connects", CONNECTS, |s| storms::connects(s, 2_500, identity)).with_relay(),
     load("connects-three", "connects to three nodes in turn", CONNECTS, |s| storms::connects(s, 2_500, identity))
-        .with_needs(Needs::Cluster)
+        .on_nodes(3)
         .with_relay(),
     load("connects-persistent", "connects with persistent sessions", CONNECTS, |s| {
         storms::connects(s, 2_500, ClientSpec::kept)
@@ -215,7 +200,8 @@ pub const SCENARIOS: &[Scenario] = &[
     })
     .with_needs(Needs::Memory),
     load("storm-three", "2,000 connects at once, to three nodes", STORM, |s| storms::noticed(s, identity))
-        .with_needs(Needs::Hosts),
+        .with_needs(Needs::Hosts)
+        .on_nodes(3),
     load("storm-tls", "2,000 connects at once, TLS", STORM, |s| storms::noticed(s, identity)).with_needs(Needs::Tls),
     load("idle", "10,000 idle connections", IDLE, |s| state::idle(s, 10_000)),
     load("idle-tls", "1,000 idle TLS connections", IDLE, state::idle_tls).with_needs(Needs::Tls),
@@ -249,25 +235,19 @@ pub const SCENARIOS: &[Scenario] = &[
         state::queue,
     )
     .with_needs(Needs::Memory),
-    load("return-clients", "15,000 clients have gone", peaks::METRICS, peaks::clients).long(),
+    load("return-clients", "15,000 clients have gone", peaks::METRICS, peaks::clients).once(),
     load("return-clients-tls", "15,000 TLS clients have gone", peaks::METRICS, peaks::clients)
         .with_needs(Needs::Tls)
-        .long(),
+        .once(),
     load("return-clients-ws", "15,000 WebSocket clients have gone", peaks::METRICS, peaks::clients)
         .with_needs(Needs::WebSocket)
-        .long(),
+        .once(),
     load("return-subscriptions", "1,000,000 subscriptions have gone", peaks::METRICS, |s| {
         peaks::subscriptions(s, "state")
     })
-    .long(),
+    .once(),
     load("return-wildcards", "1,000,000 wildcard subscriptions have gone", peaks::METRICS, |s| {
         peaks::subscriptions(s, "+")
     })
-    .long(),
+    .once(),
 ];
-
-/// Returns the scenario with this name.
-pub fn named(name: &str) -> Fallible<&'static Scenario> {
-    let found = SCENARIOS.iter().find(|scenario| scenario.name == name);
-    found.ok_or_else(|| format!("no scenario {name}; `emqx_bench run list` names them").into())
-}

@@ -90,6 +90,11 @@ impl fmt::Display for Series {
     }
 }
 
+/// Returns the median of some values, or NaN if there are none.
+pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
+    Series(Vec::from_iter(values)).median().unwrap_or(f64::NAN)
+}
+
 /// Formats a number with three significant digits.
 pub(crate) fn short(value: f64) -> String {
     match value.abs() {

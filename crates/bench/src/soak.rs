@@ -11,8 +11,7 @@ mod samples;
 use std::time::Duration;
 
 use crate::devices::{DEVICES_PER_GENERATOR, share};
-use crate::sinks::{Server, System};
-use crate::{Fallible, process};
+use crate::{Fallible, process, servers};
 use clients::Clients;
 use nodes::Nodes;
 pub(crate) use run::Plan;
@@ -29,7 +28,7 @@ pub(crate) fn run(plan: &Plan) -> Fallible<()> {
     if files as u64 > process::raise_files_max() {
         return Err(format!("{} devices need {files} open files for a process (ulimit -Hn)", plan.devices).into());
     }
-    let database = Server::create(System::Postgres, &plan.dir)?;
+    let database = servers::postgres(&plan.dir)?;
     let cluster = nodes::spawn(plan)?;
     let run = &Run::new(plan, &cluster)?;
     let mut nodes = Nodes { cluster, run };

@@ -12,7 +12,7 @@ use crate::Fallible;
 use crate::connections::{Callbacks, Connections, Target};
 use crate::histogram::Histogram;
 use crate::verify::{HEADER_BYTES, Header, Order, Payload, SequenceCheck};
-use crate::wire::{Ack, Connect, Packet, PublishTemplate, ack, connect, ping, subscribe};
+use crate::wire::{Connect, Packet, PublishTemplate, connect, ping, subscribe};
 
 /// Unsent bytes at which a client that publishes without pause waits.
 const OUT_BYTES_MAX: usize = 64 << 10;
@@ -48,26 +48,8 @@ pub enum Kind {
     },
 }
 
-/// Options of CONNECT.
-#[derive(Clone, Debug)]
-pub struct Login {
-    /// User name, with placeholders.
-    pub username: Option<String>,
-    /// Password, without placeholders.
-    pub password: Option<String>,
-    /// Keep alive in seconds.
-    pub keep_alive: u16,
-    /// Clean session or clean start.
-    pub clean: bool,
-    /// Session expiry in seconds.
-    pub expiry: u32,
-    /// Start of the client ids, before the number.
-    pub prefix: String,
-}
-
 /// The arguments of a command.
-#[derive(Clone, Debug)]
-pub struct Plan {
+pub struct Plan<'a> {
     /// The task of the clients.
     pub kind: Kind,
     /// Number of clients.
@@ -76,8 +58,8 @@ pub struct Plan {
     pub first: u64,
     /// Time between two connects.
     pub connect_every: Duration,
-    /// Options of CONNECT.
-    pub login: Login,
+    /// Options of CONNECT. Its client id is the start of all ids, before the number. Its user name may have placeholders.
+    pub login: Connect<'a>,
     /// Payloads are verified.
     pub verify: bool,
     /// Length of the run; endless without it.
@@ -104,27 +86,21 @@ pub fn host_name() -> String {
 
 /// Replaces `%u`, `%c`, `%i` and `%s` by user name, client id, client number and message number.
 fn fill(pattern: &str, username: &str, client_id: &str, number: u64, message: u64) -> String {
-    let mut out = String::with_capacity(pattern.len() + 16);
-    let mut rest = pattern;
-    while let Some(at) = rest.find('%') {
-        out.push_str(&rest[..at]);
-        let known = rest[at + 1..].chars().next();
-        match known {
-            Some('u') => out.push_str(username),
-            Some('c') => out.push_str(client_id),
-            Some('i') => out.push_str(&number.to_string()),
-            Some('s') => out.push_str(&message.to_string()),
-            _ => {
-                out.push('%');
-                rest = &rest[at + 1..];
-                continue;
-            }
+    let mut pieces = pattern.split('%');
+    let mut out = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        match piece.split_at_checked(1) {
+            Some(("u", rest)) => out.extend([username, rest]),
+            Some(("c", rest)) => out.extend([client_id, rest]),
+            Some(("i", rest)) => out.extend([&number.to_string(), rest]),
+            Some(("s", rest)) => out.extend([&message.to_string(), rest]),
+            _ => out.extend(["%", piece]),
         }
-        rest = &rest[at + 2..];
     }
-    out + rest
+    out
 }
 
+#[derive(Default)]
 struct Client {
     number: u64,
     client_id: String,
@@ -148,8 +124,8 @@ const PUB: usize = 5;
 const PUB_FAIL: usize = 6;
 const RECV: usize = 7;
 
-struct Clients {
-    plan: Plan,
+struct Clients<'a> {
+    plan: Plan<'a>,
     /// By connection id.
     clients: Vec<Option<Client>>,
     counts: [u64; COUNTS.len()],
@@ -172,7 +148,7 @@ fn unix_nanos() -> u64 {
 }
 
 /// Runs a command until its limits are reached.
-pub fn run(target: Target, plan: Plan) -> Fallible<()> {
+pub fn run(target: Target, plan: Plan<'_>) -> Fallible<()> {
     let mut connections = Connections::new(target)?;
     let mut events = Events::with_capacity(1024);
     let start = Instant::now();
@@ -195,7 +171,7 @@ pub fn run(target: Target, plan: Plan) -> Fallible<()> {
         let now = Instant::now();
         while dialed < clients.plan.count && now >= start + clients.plan.connect_every * u32::try_from(dialed)? {
             let id = connections.dial(usize::try_from(dialed)?)?;
-            clients.add_client(id, clients.plan.first + dialed);
+            clients.add_client(&mut connections, id, clients.plan.first + dialed);
             dialed += 1;
         }
         clients.publish_due(&mut connections, now);
@@ -226,24 +202,19 @@ pub fn run(target: Target, plan: Plan) -> Fallible<()> {
     }
 }
 
-impl Clients {
-    fn add_client(&mut self, id: usize, number: u64) {
+impl Clients<'_> {
+    fn add_client(&mut self, connections: &mut Connections, id: usize, number: u64) {
         let login = &self.plan.login;
-        let client_id = format!("{}{number}", login.prefix);
-        let username = fill(login.username.as_deref().unwrap_or(""), "", &client_id, number, 0);
+        let client_id = format!("{}{number}", login.client_id);
+        let username = fill(login.username.unwrap_or(""), "", &client_id, number, 0);
+        connect(
+            connections.out(id),
+            &Connect { client_id: &client_id, username: login.username.and(Some(&username)), ..*login },
+        );
         if self.clients.len() <= id {
             self.clients.resize_with(id + 1, || None);
         }
-        self.clients[id] = Some(Client {
-            number,
-            client_id,
-            username,
-            template: None,
-            sent: 0,
-            in_flight: 0,
-            packet_id: 1,
-            connected: false,
-        });
+        self.clients[id] = Some(Client { number, client_id, username, packet_id: 1, ..Client::default() });
     }
 
     fn connected(&mut self, connections: &mut Connections, id: usize) {
@@ -407,24 +378,9 @@ impl Clients {
     }
 }
 
-impl Callbacks for Clients {
-    fn opened(&mut self, connections: &mut Connections, id: usize) {
-        let Some(Some(client)) = self.clients.get(id) else { return };
-        let login = &self.plan.login;
-        let options = Connect {
-            version: connections.version(),
-            client_id: &client.client_id,
-            clean: login.clean,
-            keep_alive: login.keep_alive,
-            username: login.username.as_ref().map(|_| client.username.as_str()),
-            password: login.password.as_deref(),
-            session_expiry: login.expiry,
-            will: None,
-        };
-        connect(connections.out(id), &options);
-    }
-
+impl Callbacks for Clients<'_> {
     fn packet(&mut self, connections: &mut Connections, id: usize, packet: Packet<'_>) {
+        let is_answered = connections.acknowledge(id, &packet);
         match packet {
             Packet::ConnAck { reason: 0, .. } => self.connected(connections, id),
             Packet::ConnAck { .. } => self.counts[CONNECT_FAIL] += 1,
@@ -433,20 +389,8 @@ impl Callbacks for Clients {
                 self.counts[SUB_FAIL] += refused as u64;
                 self.counts[SUB] += (reasons.len() - refused) as u64;
             }
-            Packet::Publish { qos, id: packet_id, payload, .. } => {
-                self.receive(payload);
-                match qos {
-                    1 => ack(connections.out(id), Ack::PubAck, packet_id),
-                    2 => ack(connections.out(id), Ack::PubRec, packet_id),
-                    _ => {}
-                }
-            }
-            Packet::Ack { kind: Ack::PubRel, id: packet_id, .. } => {
-                ack(connections.out(id), Ack::PubComp, packet_id);
-            }
-            Packet::Ack { kind: Ack::PubRec, id: packet_id, reason } if reason < 0x80 => {
-                ack(connections.out(id), Ack::PubRel, packet_id);
-            }
+            Packet::Publish { payload, .. } => self.receive(payload),
+            Packet::Ack { .. } if is_answered => {}
             Packet::Ack { reason, .. } => {
                 self.counts[if reason < 0x80 { PUB } else { PUB_FAIL }] += 1;
                 if let Some(Some(client)) = self.clients.get_mut(id) {

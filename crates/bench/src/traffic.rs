@@ -10,7 +10,7 @@ use crate::fleet::ClientSpec;
 use crate::histogram::Histogram;
 use crate::process::{self, Usage};
 use crate::verify::{Faults, Header, MemberOrder, Order, Payload, SequenceCheck};
-use crate::wire::{Ack, Packet, PublishTemplate, ack};
+use crate::wire::{Packet, PublishTemplate};
 
 /// After this time without a delivery the outstanding messages count as lost, so that senders go on.
 const STALL: Duration = Duration::from_millis(500);
@@ -30,14 +30,9 @@ pub enum Pace {
 /// The length of a run.
 #[derive(Clone, Copy, Debug)]
 pub enum RunLength {
-    /// Runs for a time.
-    Time {
-        /// Time before the measurement.
-        warm: Duration,
-        /// Time of the measurement.
-        measure: Duration,
-    },
-    /// Number of messages of all senders together. All of them are measured.
+    /// Sends for a time.
+    Time(Duration),
+    /// Number of messages of all senders together.
     Count(u64),
 }
 
@@ -119,11 +114,7 @@ pub struct Traffic {
     received: u64,
     acknowledged: u64,
     refused: u64,
-    /// The measurement runs.
-    is_measuring: bool,
     latency: Histogram,
-    /// Clients that send CONNECT once their connection is open.
-    reconnecting: Vec<(usize, ClientSpec)>,
     failed: Option<String>,
 }
 
@@ -144,9 +135,7 @@ impl Traffic {
             received: 0,
             acknowledged: 0,
             refused: 0,
-            is_measuring: false,
             latency: Histogram::default(),
-            reconnecting: Vec::new(),
             failed: None,
         }
     }
@@ -194,9 +183,7 @@ impl Traffic {
         let roles: Vec<Role> =
             back.iter().map(|(from, _)| std::mem::replace(&mut self.roles[*from], Role::None)).collect();
         for (role, (_, spec)) in roles.into_iter().zip(back) {
-            let to = connections.dial(spec.address)?;
-            self.set_role(to, role);
-            self.reconnecting.push((to, spec.clone()));
+            self.set_role(spec.dial(connections)?, role);
         }
         Ok(())
     }
@@ -216,43 +203,28 @@ impl Traffic {
         self.fan_out = fan_out;
     }
 
-    /// Runs for the given length, waits for late messages, and returns the results.
+    /// Runs for the given length, and measures from the first message to the last delivery. A fixed interval would count the work of
+    /// a slow broker without the deliveries that follow from it.
     pub fn run(&mut self, connections: &mut Connections, brokers: &[u32], length: RunLength) -> Fallible<Measurement> {
-        let mut events = Events::with_capacity(1024);
-        let own = || process::cpu(std::process::id());
-        let (warm, measure) = match length {
-            RunLength::Time { warm, measure } => (warm, measure),
+        let limit = match length {
+            RunLength::Time(time) => time,
             RunLength::Count(count) => {
                 let senders = self.senders.len() as u64;
                 for (i, sender) in (0..).zip(&mut self.senders) {
                     sender.limit = sender.sent + count / senders + u64::from(i < count % senders);
                 }
-                (Duration::ZERO, Duration::MAX)
+                Duration::MAX
             }
         };
-        let start = Instant::now();
-        let mut paced = 0;
-        let mut from = None;
-        let mut progress_at = Instant::now();
-        let mut progress = 0;
         self.ready = (0..self.senders.len()).collect();
         let wait = if matches!(self.pace, Pace::Rate(_)) { Duration::ZERO } else { Duration::from_millis(50) };
-        let (delivered, time, usage, own_cpu) = loop {
-            let now = Instant::now();
-            if from.is_none() && now - start >= warm {
-                self.is_measuring = true;
-                from = Some((self.done(), now, Usage::of(brokers)?, own()?));
-            }
-            if let Some((before, since, usage_then, own_then)) = from
-                && (now - since >= measure || self.all_done())
-            {
-                break (
-                    self.done() - before,
-                    now - since,
-                    Usage::of(brokers)?.since(usage_then),
-                    own()?.saturating_sub(own_then),
-                );
-            }
+        let (before, usage, own_cpu) = (self.done(), Usage::of(brokers)?, process::cpu(std::process::id())?);
+        let (mut events, start) = (Events::with_capacity(1024), Instant::now());
+        let (mut paced, mut progress, mut progress_at) = (0, before, start);
+        while let now = Instant::now()
+            && now - start < limit
+            && !self.all_done()
+        {
             self.send_due(connections, now - start, &mut paced);
             connections.turn(&mut events, wait, self)?;
             if let Some(why) = self.failed.take() {
@@ -266,23 +238,24 @@ impl Traffic {
                 }
                 self.give_up_outstanding();
             }
-        };
-        let faults = self.drain(connections, &mut events)?;
-        self.is_measuring = false;
-        let latency = std::mem::take(&mut self.latency);
+        }
         let rate_share = match self.pace {
-            Pace::Rate(rate) => Some(delivered as f64 / (rate * time.as_secs_f64() * self.fan_out.max(1) as f64)),
+            Pace::Rate(rate) => Some(
+                (self.done() - before) as f64 / (rate * start.elapsed().as_secs_f64() * self.fan_out.max(1) as f64),
+            ),
             Pace::Window(_) => None,
         };
+        let faults = self.drain(connections, &mut events)?;
+        let (time, usage) = (start.elapsed(), Usage::of(brokers)?.since(usage));
         Ok(Measurement {
             rate_share,
-            delivered,
+            delivered: self.done() - before,
             time,
             broker_cpu: usage.cpu,
             kernel_share: usage.kernel_share(),
             page_faults: usage.page_faults,
-            own_cpu,
-            latency,
+            own_cpu: process::cpu(std::process::id())?.saturating_sub(own_cpu),
+            latency: std::mem::take(&mut self.latency),
             faults,
             refused: self.refused,
         })
@@ -290,29 +263,13 @@ impl Traffic {
 
     /// Sends for a time without measuring, and waits for the deliveries.
     pub fn warm_up(&mut self, connections: &mut Connections, warm: Duration) -> Fallible<()> {
-        self.run(connections, &[], RunLength::Time { warm, measure: Duration::ZERO }).map(drop)
+        self.run(connections, &[], RunLength::Time(warm)).map(drop)
     }
 
-    /// Sends for a short time after a warm-up, and measures from the first message to the last delivery. A fixed interval would
-    /// count the work of a slow broker without the deliveries that follow from it.
-    pub fn round(
-        &mut self,
-        connections: &mut Connections,
-        brokers: &[u32],
-        measure: Duration,
-    ) -> Fallible<Measurement> {
-        self.warm_up(connections, measure / 4)?;
-        let (done, usage, begun) = (self.done(), Usage::of(brokers)?, Instant::now());
-        let run = self.run(connections, &[], RunLength::Time { warm: Duration::ZERO, measure })?;
-        let (time, usage) = (begun.elapsed(), Usage::of(brokers)?.since(usage));
-        Ok(Measurement {
-            delivered: self.done() - done,
-            time,
-            broker_cpu: usage.cpu,
-            kernel_share: usage.kernel_share(),
-            page_faults: usage.page_faults,
-            ..run
-        })
+    /// Runs for a short time after a warm-up.
+    pub fn round(&mut self, connections: &mut Connections, brokers: &[u32], time: Duration) -> Fallible<Measurement> {
+        self.warm_up(connections, time / 4)?;
+        self.run(connections, brokers, RunLength::Time(time))
     }
 
     fn done(&self) -> u64 {
@@ -403,9 +360,7 @@ impl Traffic {
         if receiver.check.is_none() {
             receiver.member_order.record(header);
         }
-        if self.is_measuring {
-            self.latency.record(connections.read_at().saturating_sub(header.stamp));
-        }
+        self.latency.record(connections.read_at().saturating_sub(header.stamp));
         let at = header.publisher as usize;
         if let Some(sender) = self.senders.get_mut(at) {
             sender.delivered += 1;
@@ -447,31 +402,11 @@ impl Traffic {
 }
 
 impl Callbacks for Traffic {
-    fn opened(&mut self, connections: &mut Connections, id: usize) {
-        if let Some(at) = self.reconnecting.iter().position(|(to, _)| *to == id) {
-            let (_, spec) = self.reconnecting.swap_remove(at);
-            spec.connect(connections, id);
-        }
-    }
-
     fn packet(&mut self, connections: &mut Connections, id: usize, packet: Packet<'_>) {
+        let is_answered = connections.acknowledge(id, &packet);
         match (self.roles.get(id).copied().unwrap_or(Role::None), packet) {
-            (Role::Receiver(at), Packet::Publish { qos, id: packet_id, payload, .. }) => {
-                self.receive(connections, at, payload);
-                match qos {
-                    1 => ack(connections.out(id), Ack::PubAck, packet_id),
-                    2 => ack(connections.out(id), Ack::PubRec, packet_id),
-                    _ => {}
-                }
-            }
-            (Role::Receiver(_), Packet::Ack { kind: Ack::PubRel, id: packet_id, .. }) => {
-                ack(connections.out(id), Ack::PubComp, packet_id);
-            }
-            (Role::Sender(at), Packet::Ack { kind, id: packet_id, reason }) => {
-                if kind == Ack::PubRec && reason < 0x80 {
-                    ack(connections.out(id), Ack::PubRel, packet_id);
-                    return;
-                }
+            (Role::Receiver(at), Packet::Publish { payload, .. }) => self.receive(connections, at, payload),
+            (Role::Sender(at), Packet::Ack { reason, .. }) if !is_answered => {
                 if reason >= 0x80 {
                     self.refused += 1;
                 }

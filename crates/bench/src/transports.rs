@@ -1,20 +1,19 @@
 //! Instruction counts of a whole node for messages over each transport. They include the loop of the shard, TLS and WebSocket,
 //! which the cases of `hot.rs` leave out. The publisher waits for each round, so all runs have nearly the same turns.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::durable::{Cluster, Kind, Options, Setup};
-use crate::ports::Ports;
+use crate::Fallible;
+use crate::cluster::{Broker, Cluster, Needs, Setup};
 use crate::stream::{Layers, Stream};
 use crate::wire::{self, Ack, Connect, Packet, PublishTemplate, Version};
-use crate::{Fallible, tls};
 
 /// A client publishes to itself, and to other subscribers.
 struct Case {
     name: &'static str,
-    transport: Transport,
+    transport: Needs,
     payload_bytes: usize,
     qos: u8,
     /// Messages of a round, which leave in one write.
@@ -25,16 +24,9 @@ struct Case {
     retained_topics: Option<usize>,
 }
 
-#[derive(Clone, Copy)]
-enum Transport {
-    Tcp,
-    Tls,
-    Web,
-}
-
 const SINGLE: Case = Case {
     name: "node-q1",
-    transport: Transport::Tcp,
+    transport: Needs::Plain,
     payload_bytes: 100,
     qos: 1,
     window: 1,
@@ -45,13 +37,13 @@ const SINGLE: Case = Case {
 const LARGE: Case = Case { name: "node-256k", payload_bytes: 256 << 10, rounds: 2_000, ..SINGLE };
 const CASES: [Case; 9] = [
     SINGLE,
-    Case { name: "node-tls-q1", transport: Transport::Tls, ..SINGLE },
-    Case { name: "node-ws-q1", transport: Transport::Web, ..SINGLE },
+    Case { name: "node-tls-q1", transport: Needs::Tls, ..SINGLE },
+    Case { name: "node-ws-q1", transport: Needs::WebSocket, ..SINGLE },
     Case { name: "node-4k", payload_bytes: 4 << 10, window: 16, rounds: 1_000, ..SINGLE },
     Case { name: "node-fan-64k", payload_bytes: 64 << 10, qos: 0, subscribers: 100, rounds: 200, ..SINGLE },
     LARGE,
-    Case { name: "node-tls-256k", transport: Transport::Tls, rounds: 30, ..LARGE },
-    Case { name: "node-ws-256k", transport: Transport::Web, rounds: 500, ..LARGE },
+    Case { name: "node-tls-256k", transport: Needs::Tls, rounds: 30, ..LARGE },
+    Case { name: "node-ws-256k", transport: Needs::WebSocket, rounds: 500, ..LARGE },
     Case { name: "node-retained", window: 64, rounds: 600, retained_topics: Some(20_000), ..SINGLE },
 ];
 const TOPIC: &str = "bench/echo";
@@ -60,27 +52,13 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reports the name of each case, and the instructions of this program for a delivery.
 pub fn count(program: &Path, mut report: impl FnMut(&str, f64)) -> Fallible<()> {
-    let ports = Ports::free()?;
-    let settings = format!(
-        "node.shards = 1\n\
-         mqtt.ignore_loop_deliver = false\n\
-         listener.ssl.external = 127.0.0.1:{}\n\
-         listener.ssl.external.certfile = etc/certs/cert.pem\n\
-         listener.ssl.external.keyfile = etc/certs/key.pem\n\
-         listener.ws.external = 127.0.0.1:{}\n",
-        ports.tls, ports.web
-    );
-    let options = Options { ours: program.to_owned(), dir: std::env::temp_dir(), ..Options::default() };
-    let setup = Setup { is_counted: true, settings: settings.leak(), ..Setup::ours(&options, Kind::Memory, 1) };
-    let cluster = Cluster::start(&options, &setup).map_err(|e| format!("{} under valgrind: {e}", program.display()))?;
+    let setup = Setup::bare(1).in_memory().counted().with("node.shards = 1\nmqtt.ignore_loop_deliver = false");
+    let cluster = Cluster::start(&Broker::ours(program)?, setup, &std::env::temp_dir());
+    let cluster = cluster.map_err(|e| format!("{} under valgrind: {e}", program.display()))?;
     let node = &cluster.nodes[0];
     for case in &CASES {
-        let (port, layers) = match case.transport {
-            Transport::Tcp => (node.address().port(), Layers::default()),
-            Transport::Tls => (ports.tls, Layers { tls: Some(tls::config(None, None, None)?), web_path: None }),
-            Transport::Web => (ports.web, Layers { tls: None, web_path: Some("/mqtt".to_owned()) }),
-        };
-        let subscribe = |number| Client::subscribe((Ipv4Addr::LOCALHOST, port).into(), &layers, number);
+        let target = cluster.target(case.transport)?;
+        let subscribe = |number| Client::subscribe(target.addresses[0], &target.layers, number);
         let mut clients = (0..case.subscribers).map(subscribe).collect::<Fallible<Vec<_>>>()?;
         // The first rounds fill caches and pools.
         case.run(&mut clients, case.rounds / 10)?;

@@ -1,16 +1,11 @@
 //! Chooses the node for each connection of a generator, as a load balancer does. It carries no bytes.
 
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
-
 use serde::{Deserialize, Serialize};
 
 use crate::dice::Dice;
 
 /// Connections to one node that wait for their CONNACK. With seven generators they fit into the shipped backlog of a listener.
 const PENDING_MAX: usize = 128;
-const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) enum Choice {
@@ -94,20 +89,6 @@ impl Balancer {
         self.connections[node] -= 1;
         self.pending[node] -= usize::from(was_pending);
     }
-}
-
-/// Returns whether the HTTP API at this address answers `GET /ready` with 200.
-pub(crate) fn is_ready(api: SocketAddr) -> bool {
-    check(api).unwrap_or(false)
-}
-
-fn check(api: SocketAddr) -> io::Result<bool> {
-    let mut stream = TcpStream::connect_timeout(&api, CHECK_TIMEOUT)?;
-    stream.set_read_timeout(Some(CHECK_TIMEOUT))?;
-    stream.write_all(b"GET /ready HTTP/1.0\r\n\r\n")?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer.split(' ').nth(1) == Some("200"))
 }
 
 #[cfg(test)]

@@ -247,11 +247,6 @@ impl Generator {
 }
 
 impl Callbacks for Generator {
-    /// The CONNECT waits in the output since the dial.
-    fn opened(&mut self, connections: &mut Connections, id: usize) {
-        connections.out(id);
-    }
-
     fn packet(&mut self, connections: &mut Connections, id: usize, packet: Packet<'_>) {
         let Some(&index) = self.owners.get(&id) else { return };
         let device = &mut self.members[index].device;

@@ -1,23 +1,37 @@
-//! Parts in which all nodes keep running: the latency during a reload and a drain, and the time of a change of a setting.
+//! Loads in which all nodes keep running: the latency during a reload and a drain, and the time of a change of a setting.
 
 use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::nodes::{NODES, PATIENCE, plan, setup};
+use super::nodes::{NODES, PATIENCE, plan};
 use super::population::{Plan, Population};
 use crate::Fallible;
-use crate::durable::{Cluster, Kind, Options, await_packets, median, open, retry};
+use crate::clients::{await_packets, open};
+use crate::cluster::Cluster;
+use crate::daemon::retry;
 use crate::fleet::ClientSpec;
+use crate::load::{Metric, Metrics, RunOptions, label, lower, millis, ratio};
+use crate::series::median;
 use crate::wire::Packet;
+
+pub(super) const LATENCY: &[Metric] = &[
+    lower("quiet_ms", "p99 at rest, ms"),
+    ratio("reload", "p99 during reloads ÷ that"),
+    ratio("drain", "p99 during a drain ÷ that"),
+];
+pub(super) const SETTING: &[Metric] = &[
+    lower("p50_s", "seconds until it is in force"),
+    lower("longest_s", "the longest"),
+    lower("disconnects", "disconnects"),
+];
 
 /// A setting of the zone of all devices, whose effect a probe can see.
 const KEY: &str = "zone.external.max_clientid_len";
 const CHANGE_INTERVAL: Duration = Duration::from_millis(500);
 const CHANGES: usize = 9;
 
-pub(super) fn latency(options: &Options, kind: Kind) -> Fallible<()> {
-    let cluster = Cluster::start(options, &setup(options, kind))?;
+pub(super) fn latency(options: &RunOptions, cluster: &mut Cluster) -> Fallible<Metrics> {
     let group = |prefix, sizes| Plan { speaks_only_v5: true, ..plan(options, prefix, sizes) };
     let mut population = Population::new(cluster.addresses(), PATIENCE);
     population.direct(0..1)?;
@@ -39,10 +53,10 @@ pub(super) fn latency(options: &Options, kind: Kind) -> Fallible<()> {
     };
     p99("warm-up", &rest(1))?;
     let quiet = p99("quiet", &rest(3))?;
-    let [reload, drain] = [p99("reload", &|| reload(&cluster))?, p99("drain", &|| drain(&cluster))?]
+    let [reload, drain] = [p99("reload", &|| reload(cluster))?, p99("drain", &|| drain(cluster))?]
         .map(|time| time.div_duration_f64(quiet));
-    println!("p99 of the others against the quiet one: reload {reload:.2}, drain {drain:.2} (goal: 2)");
-    population.finish().map(drop)
+    population.finish()?;
+    Ok(label(LATENCY, [millis(quiet), reload, drain]))
 }
 
 fn reload(cluster: &Cluster) -> Fallible<()> {
@@ -61,8 +75,7 @@ fn drain(cluster: &Cluster) -> Fallible<()> {
     node.control(&["rebalance", "wait"]).map(drop)
 }
 
-pub(super) fn setting(options: &Options) -> Fallible<()> {
-    let cluster = Cluster::start(options, &setup(options, Kind::Quorum))?;
+pub(super) fn setting(options: &RunOptions, cluster: &mut Cluster) -> Fallible<Metrics> {
     let mut population = Population::new(cluster.addresses(), PATIENCE);
     population.enrol(&plan(options, "devices", [10_000, 0, 2_000]))?;
     let change = |round: usize| {
@@ -73,16 +86,14 @@ pub(super) fn setting(options: &Options) -> Fallible<()> {
         Ok(begun.elapsed().as_secs_f64())
     };
     let times: Vec<f64> = population.during(|| (0..CHANGES).map(change).collect())?;
-    let (most, median) = (times.iter().copied().fold(0.0, f64::max), median(times.into_iter()));
-    println!("conf set is in force on all nodes: median {median:.3} s, most {most:.3} s (goal: 1 s)");
-    println!("disconnects: {} (goal: 0)", population.finish()?.iter().sum::<u64>());
-    Ok(())
+    let (longest, disconnects) = (times.iter().copied().fold(0.0, f64::max), population.finish()?.iter().sum::<u64>());
+    Ok(label(SETTING, [median(times), longest, disconnects as f64]))
 }
 
 /// Fails unless this is the length of the longest client id that the node accepts.
 fn expect_limit(address: SocketAddr, limit: usize) -> Fallible<()> {
     let connect = |length: usize| {
-        let mut connection = open(address, &ClientSpec::clean(format!("{:0length$}", address.port())), None)?;
+        let mut connection = open(address, &ClientSpec::clean(format!("{:0length$}", address.port())))?;
         await_packets(&mut connection, 1, |packet| matches!(packet, Packet::ConnAck { .. }))
     };
     match connect(limit + 1) {

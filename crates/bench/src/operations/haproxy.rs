@@ -1,28 +1,22 @@
 //! Debian's HAProxy in front of a cluster, with the settings of `docs/guide/load-balancers.md`.
 
-use std::fs;
 use std::io::{self, Write};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::path::Path;
+use std::process::Command;
 
 use crate::Fallible;
-use crate::durable::{Cluster, retry};
-use crate::ports::Ports;
+use crate::cluster::Cluster;
+use crate::daemon::{Daemon, retry};
 
-pub(super) struct HaProxy {
-    pub address: SocketAddr,
-    child: Child,
-    home: PathBuf,
-}
+pub(super) struct HaProxy(Daemon);
 
 impl HaProxy {
     /// The process needs two open files for each client.
     pub fn start(dir: &Path, cluster: &Cluster, clients_max: usize) -> Fallible<HaProxy> {
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, Ports::free()?.plain));
-        let home = dir.join(format!("emqx_bench-{}-{}", std::process::id(), address.port()));
-        fs::create_dir_all(&home)?;
+        let mut proxy = HaProxy(Daemon::create(dir)?);
+        let address = proxy.address();
         let mut settings = format!(
             "global\n maxconn {clients_max}\n nbthread 1\n stats socket unix@admin.sock mode 600 level admin\n\
              defaults\n mode tcp\n timeout connect 5s\n timeout client 1h\n timeout server 1h\n\
@@ -30,16 +24,18 @@ impl HaProxy {
              default-server check inter 1s fall 1 rise 1\n timeout check 10s\n"
         );
         for (index, node) in cluster.nodes.iter().enumerate() {
-            settings += &format!("server s{index} {} port {}\n", node.address(), node.api_port());
+            settings += &format!("server s{index} {} port {}\n", node.address(), node.ports.api);
         }
-        fs::write(home.join("haproxy.cfg"), settings)?;
-        let log = fs::File::create(home.join("output.txt"))?;
-        let child =
-            Command::new("/usr/sbin/haproxy").args(["-db", "-f", "haproxy.cfg"]).current_dir(&home).stderr(log).spawn();
-        let proxy =
-            HaProxy { address, child: child.map_err(|e| format!("haproxy (apt-get install haproxy): {e}"))?, home };
+        proxy.0.write("haproxy.cfg", &settings)?;
+        let mut command = Command::new("/usr/sbin/haproxy");
+        command.args(["-db", "-f", "haproxy.cfg"]);
+        proxy.0.run(command)?;
         (0..cluster.nodes.len()).try_for_each(|node| proxy.await_up(node))?;
         Ok(proxy)
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.0.address()
     }
 
     pub fn set_weight(&self, node: usize, weight: u16) -> Fallible<()> {
@@ -56,21 +52,13 @@ impl HaProxy {
             if self.ask("show stat").is_ok_and(|table| table.lines().any(is_up)) {
                 return Ok(());
             }
-            Err(format!("s{node} is down for haproxy: {}", fs::read_to_string(self.home.join("output.txt"))?).into())
+            Err(format!("s{node} is down for haproxy: {}", self.0.output()).into())
         })
     }
 
     fn ask(&self, command: &str) -> io::Result<String> {
-        let mut socket = UnixStream::connect(self.home.join("admin.sock"))?;
+        let mut socket = UnixStream::connect(self.0.home.join("admin.sock"))?;
         writeln!(socket, "{command}")?;
         io::read_to_string(socket)
-    }
-}
-
-impl Drop for HaProxy {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        let _ = fs::remove_dir_all(&self.home);
     }
 }

@@ -1,14 +1,17 @@
-//! Parts that stop nodes: a rolling upgrade behind HAProxy, and the hand-over of many absent sessions.
+//! Loads that stop nodes: a rolling upgrade behind HAProxy, and the hand-over of many absent sessions.
 
-use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use super::haproxy::HaProxy;
-use super::nodes::{NODES, PATIENCE, plan, setup};
+use super::nodes::{NODES, PATIENCE, plan};
 use super::population::Population;
 use crate::Fallible;
-use crate::durable::{Cluster, Kind, Options};
+use crate::cluster::Cluster;
+use crate::load::{Metric, Metrics, RunOptions, label, lower};
+
+pub(super) const UPGRADE: &[Metric] = &[lower("reconnects_max", "most reconnects of one client")];
+pub(super) const HAND_OVER: &[Metric] = &[lower("seconds", "seconds of `emqx stop`")];
 
 const QUEUED: usize = 10;
 /// Longer than `node.stop_will_delay`, so that wrong wills of the last stop are counted.
@@ -22,22 +25,17 @@ pub(super) enum Steering {
     HealthCheck,
 }
 
-pub(super) fn upgrade(options: &Options, kind: Kind, earlier: Option<&Path>, steering: Steering) -> Fallible<()> {
-    let mut setup = setup(options, kind);
-    setup.program = earlier.unwrap_or(&options.ours).to_owned();
-    if steering == Steering::HealthCheck {
-        setup.settings = "node.stop_wait_health_check = 2s\n";
-    }
-    let mut cluster = Cluster::start(options, &setup)?;
+/// Replaces the program of each node by that of `--ours`.
+pub(super) fn upgrade(options: &RunOptions, cluster: &mut Cluster, steering: Steering) -> Fallible<Metrics> {
     let plan = plan(options, "devices", [10_000, 1_000, 2_000]);
     // Two processes stay below a limit of 20,000 open files.
-    let balancer = || HaProxy::start(&options.dir, &cluster, plan.connected / 2 + 1_500);
+    let balancer = || HaProxy::start(&options.dir, cluster, plan.connected / 2 + 1_500);
     let balancers = [balancer()?, balancer()?];
     let weigh = |node, weight| match steering {
         Steering::Weights => balancers.iter().try_for_each(|it| it.set_weight(node, weight)),
         Steering::HealthCheck => Ok(()),
     };
-    let mut population = Population::new(balancers.iter().map(|it| it.address).collect(), PATIENCE);
+    let mut population = Population::new(balancers.iter().map(HaProxy::address).collect(), PATIENCE);
     population.enrol(&plan)?;
     population.during(|| {
         for (index, node) in cluster.nodes.iter_mut().enumerate() {
@@ -57,12 +55,10 @@ pub(super) fn upgrade(options: &Options, kind: Kind, earlier: Option<&Path>, ste
         Ok(())
     })?;
     let most = population.finish()?.into_iter().max().unwrap_or(0);
-    println!("most reconnects of one client: {most} (goal: 2)");
-    Ok(())
+    Ok(label(UPGRADE, [most as f64]))
 }
 
-pub(super) fn hand_over(options: &Options) -> Fallible<()> {
-    let mut cluster = Cluster::start(options, &setup(options, Kind::Memory))?;
+pub(super) fn hand_over(options: &RunOptions, cluster: &mut Cluster) -> Fallible<Metrics> {
     let mut population = Population::new(cluster.addresses(), PATIENCE);
     population.direct(0..1)?;
     population.enrol(&plan(options, "devices", [100, 100_000, 0]))?;
@@ -70,6 +66,7 @@ pub(super) fn hand_over(options: &Options) -> Fallible<()> {
     population.fill(QUEUED)?;
     let begun = Instant::now();
     population.during(|| cluster.nodes[0].stop())?;
-    println!("emqx stop with {QUEUED} messages for each absent session: {:.2?} (goal: 10 s)", begun.elapsed());
-    population.finish().map(drop)
+    let seconds = begun.elapsed().as_secs_f64();
+    population.finish()?;
+    Ok(label(HAND_OVER, [seconds]))
 }

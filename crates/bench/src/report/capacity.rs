@@ -2,17 +2,11 @@
 
 use super::curves::{self, Chart, Curve};
 use super::markup::COLOURS;
+use crate::results::Results;
 
 const GROUPS: f64 = 12.0;
 const REPLICAS: f64 = 3.0 * GROUPS;
 const NODES: &[f64] = &[3.0, 6.0, 9.0, 12.0, 18.0, 36.0];
-
-/// The measured cost of a cluster of nine nodes at full load.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct NineNodes {
-    /// The CPU seconds of the busiest thread for one message of the cluster.
-    pub busiest_thread: f64,
-}
 
 /// The number of replicas on the fullest node of a divided cluster.
 fn replicas_of_fullest(nodes: f64) -> f64 {
@@ -25,21 +19,23 @@ fn work_of_busiest(nodes: f64) -> f64 {
 }
 
 /// Plots the capacity with one group and with twelve. One group is drawn with the rate of nine nodes, which more nodes only lower.
-pub(crate) fn plot([whole, divided]: [NineNodes; 2]) -> String {
+pub(super) fn plot(results: &Results) -> Option<String> {
+    let millions = |load| results.own(load, "busiest_thread_us").median().map(f64::recip);
+    let (whole, divided) = (millions("growth-9")?, millions("growth-9-groups")?);
     let curves = |whole: f64, divided: Box<dyn Fn(f64) -> f64>| {
         vec![
             Curve { name: "one group", colour: COLOURS[1], function: Box::new(move |_| whole) },
             Curve { name: "twelve groups", colour: COLOURS[0], function: divided },
         ]
     };
-    let rate = move |nodes| 1e-6 / divided.busiest_thread * work_of_busiest(9.0) / work_of_busiest(nodes);
-    curves::draw(&[
+    let rate = move |nodes| divided * work_of_busiest(9.0) / work_of_busiest(nodes);
+    Some(curves::draw(&[
         Chart {
             title: "Million messages a second, at most",
             x_title: "nodes",
             x_marks: NODES,
             y_marks: &[0.1, 0.3, 1.0, 3.0, 10.0],
-            curves: curves(1e-6 / whole.busiest_thread, Box::new(rate)),
+            curves: curves(whole, Box::new(rate)),
         },
         Chart {
             title: "Backlog, in disks of one node",
@@ -48,7 +44,7 @@ pub(crate) fn plot([whole, divided]: [NineNodes; 2]) -> String {
             y_marks: &[0.5, 1.0, 2.0, 4.0, 8.0, 16.0],
             curves: curves(1.0, Box::new(|nodes| GROUPS / replicas_of_fullest(nodes))),
         },
-    ])
+    ]))
 }
 
 #[cfg(test)]

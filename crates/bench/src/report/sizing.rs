@@ -142,7 +142,7 @@ pub(super) fn plot(results: &Results) -> Option<String> {
 mod tests {
     use super::*;
     use crate::results::tests::speeds;
-    use crate::scenarios::named;
+    use crate::tables::named;
 
     #[test]
     fn sizes_include_headroom_and_sockets_and_are_rounded_up() {

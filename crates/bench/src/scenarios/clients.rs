@@ -1,9 +1,9 @@
 //! Names and connects the clients of a load.
 
-use super::options::RunOptions;
 use crate::Fallible;
 use crate::connections::Connections;
 use crate::fleet::{ClientSpec, Subscriptions, connect_all, connect_and_disconnect};
+use crate::load::RunOptions;
 
 /// Clients that connect at the same time.
 pub(super) const AT_ONCE: usize = 100;

@@ -1,20 +1,24 @@
-//! A few clients that send messages in a row: as fast as the broker takes them, or at a rate.
+//! Publishers and their subscribers: a few that send messages in a row, or thousands of devices that each send one now and then, so
+//! that no two arrive in one read.
 
 use std::time::Duration;
 
 use super::clients::{AT_ONCE, connect_clean, delete_sessions, names, one_filter_each};
-use super::metrics::{Metrics, faults, micros, throughput};
-use super::options::RunOptions;
 use super::probe::Probe;
-use super::rounds::repeat;
 use crate::connections::Connections;
 use crate::fleet::{ClientSpec, connect_all, subscribe_all};
+use crate::load::{Metrics, RunOptions, faults, micros, repeat, throughput};
 use crate::traffic::{Pace, Traffic};
-use crate::{Fallible, disk};
+use crate::{Fallible, disk, process};
 
 pub(super) const PAIRS_256K: Flow = Flow::new(Shape::Pairs(8), 1).large(256 << 10, 4);
 pub(super) const PAIRS_4K: Flow = Flow::pairs(1).large(4 << 10, 16);
 pub(super) const FAN_64K: Flow = Flow::new(Shape::FanOut(100), 0).large(64 << 10, 4);
+
+/// A prime. Devices send in this step through the order of their connects, so that neighbours in memory do not follow one another.
+const STRIDE: usize = 7_919;
+/// Files that a broker or the generator needs beside those of the clients.
+const OTHER_FILES: u64 = 2_000;
 
 /// The publishers and their subscribers.
 #[derive(Clone, Copy)]
@@ -29,22 +33,36 @@ pub(super) enum Shape {
     Shared { publishers: usize, members: usize },
 }
 
-/// A load of messages in a row.
+/// A load of messages.
 #[derive(Clone, Copy)]
-pub(super) struct Flow {
+pub(crate) struct Flow {
     shape: Shape,
     qos: u8,
     /// Replaces the payload size of the options.
     payload: Option<usize>,
     /// Replaces the window of the options.
     pace: Option<Pace>,
-    /// Creates a subscriber from its client id.
-    subscriber: fn(String) -> ClientSpec,
+    /// The index of the subscribers' node.
+    subscribers_at: usize,
+    is_persistent: bool,
+    /// With devices, the time between two messages of one.
+    period: Option<Duration>,
+}
+
+pub(super) fn devices(options: &RunOptions, qos: u8, rate: f64) -> Fallible<Metrics> {
+    Flow::devices(options, qos, rate).run(options)
+}
+
+/// One subscriber gets 20,000 messages a second of so many devices, or of as many as the limit of open files allows.
+pub(super) fn devices_in(options: &RunOptions, devices: usize, qos: u8) -> Fallible<Metrics> {
+    let files = process::raise_files_max().saturating_sub(OTHER_FILES).max(1);
+    let count = options.count(devices).min(usize::try_from(files).unwrap_or(usize::MAX));
+    Flow::new(Shape::FanIn(count), qos).scattered(20_000.0).run(options)
 }
 
 impl Flow {
-    pub const fn new(shape: Shape, qos: u8) -> Flow {
-        Flow { shape, qos, payload: None, pace: None, subscriber: ClientSpec::clean }
+    pub(super) const fn new(shape: Shape, qos: u8) -> Flow {
+        Flow { shape, qos, payload: None, pace: None, subscribers_at: 0, is_persistent: false, period: None }
     }
 
     pub const fn pairs(qos: u8) -> Flow {
@@ -59,11 +77,38 @@ impl Flow {
         Flow { pace: Some(Pace::Rate(per_second)), ..self }
     }
 
+    /// 2,000 devices, each with a subscriber of its own.
+    pub fn devices(options: &RunOptions, qos: u8, rate: f64) -> Flow {
+        Flow::new(Shape::Pairs(options.count(2_000)), qos).scattered(rate)
+    }
+
+    fn scattered(self, rate: f64) -> Flow {
+        Flow { period: Some(Duration::from_secs_f64(self.clients().0 as f64 / rate)), ..self.at_rate(rate) }
+    }
+
     /// Runs with all clients on the first node.
     pub fn run(self, options: &RunOptions) -> Fallible<Metrics> {
+        let data_before = options.data()?;
         let (mut connections, mut traffic) = self.connect(options)?;
+        if self.subscribers_at > 0 {
+            // The other nodes learn the routes shortly after the SUBACK.
+            Probe::connect(options, |spec| spec, 1)?.await_route()?;
+        }
         traffic.warm_up(&mut connections, self.warm_up_time())?;
-        repeat(options, || Ok(throughput(&traffic.round(&mut connections, &options.brokers, options.measure)?)))
+        let bytes = (options.data()? - data_before) / connections.open() as f64;
+        let of_devices = self.period.map(|_| [("devices", self.clients().0 as f64), ("bytes_per_client", bytes)]);
+        repeat(options, || {
+            let mut metrics = throughput(&traffic.round(&mut connections, &options.brokers, options.measure)?);
+            metrics.extend(of_devices.into_iter().flatten());
+            Ok(metrics)
+        })
+    }
+
+    /// The same with persistent subscribers.
+    pub fn persistent(self, options: &RunOptions) -> Fallible<Metrics> {
+        let metrics = Flow { is_persistent: true, ..self }.run(options)?;
+        delete_sessions(options, "s", self.clients().1)?;
+        Ok(metrics)
     }
 
     /// Runs with the subscribers on the second node.
@@ -71,12 +116,7 @@ impl Flow {
         if options.target.addresses.len() < 2 {
             return Err("this one needs the nodes of a cluster: -h HOST:PORT,HOST:PORT".into());
         }
-        let flow = Flow { subscriber: |name| ClientSpec::clean(name).at(1), ..self };
-        let (mut connections, mut traffic) = flow.connect(options)?;
-        // The other nodes learn the routes shortly after the SUBACK.
-        Probe::connect(options, |spec| spec, 1)?.await_route()?;
-        traffic.warm_up(&mut connections, self.warm_up_time())?;
-        repeat(options, || Ok(throughput(&traffic.round(&mut connections, &options.brokers, options.measure)?)))
+        Flow { subscribers_at: 1, ..self }.run(options)
     }
 
     /// Runs with persistent subscribers, and with QoS 1, as QoS 0 does not wait for the disk. Compares the published bytes with
@@ -84,8 +124,7 @@ impl Flow {
     pub fn durable(self, options: &RunOptions) -> Fallible<Metrics> {
         // The file stays until the end, because the disk would free its blocks during the load.
         let (disk_rate, _file) = disk::sequential_rate(&options.dir, options.count(256))?;
-        let (mut connections, mut traffic) =
-            Flow { qos: 1, subscriber: ClientSpec::persistent, ..self }.connect(options)?;
+        let (mut connections, mut traffic) = Flow { qos: 1, is_persistent: true, ..self }.connect(options)?;
         // A short round would leave out the checkpoints.
         let run = traffic.round(&mut connections, &options.brokers, options.at_least(1000).measure)?;
         delete_sessions(options, "s", self.clients().1)?;
@@ -117,9 +156,10 @@ impl Flow {
         })
     }
 
-    /// Returns the time before the first round, in which a broker grows and touches its buffers.
+    /// Returns the time before the first round, in which a broker grows and touches its buffers. The first message of a device costs
+    /// more than its later ones.
     fn warm_up_time(self) -> Duration {
-        Duration::from_millis(if self.payload.is_some() { 500 } else { 50 })
+        self.period.unwrap_or(Duration::from_millis(if self.payload.is_some() { 500 } else { 50 }))
     }
 
     /// Returns the numbers of publishers and of subscribers.
@@ -141,20 +181,23 @@ impl Flow {
         let mut connections = options.connections()?;
         let (senders, receivers) = self.clients();
         let publishers = connect_clean(&mut connections, "p", senders)?;
-        let specs: Vec<ClientSpec> = names("s", receivers).into_iter().map(self.subscriber).collect();
+        let session = if self.is_persistent { ClientSpec::persistent } else { ClientSpec::clean };
+        let specs = Vec::from_iter(names("s", receivers).into_iter().map(|name| session(name).at(self.subscribers_at)));
         let subscribers = connect_all(&mut connections, &specs, AT_ONCE)?;
-        let topic = |publisher: usize| format!("bench/flow/{publisher}");
+        let level = if self.period.is_some() { "device" } else { "flow" };
+        let topic = |publisher: usize| format!("bench/{level}/{publisher}");
         let filter = |subscriber| match self.shape {
             Shape::Pairs(_) => topic(subscriber),
             Shape::FanOut(_) => topic(0),
-            Shape::FanIn(_) => "bench/flow/+".to_owned(),
+            Shape::FanIn(_) => format!("bench/{level}/+"),
             Shape::Shared { .. } => "$share/group/bench/flow/+".to_owned(),
         };
         subscribe_all(&mut connections, &one_filter_each(&subscribers, filter), self.qos, 1, 1)?;
         let pace = self.pace.unwrap_or(Pace::Window(options.window));
         let mut traffic = Traffic::new(self.payload.unwrap_or(options.payload), self.qos, self.fan_out(), pace);
-        for (n, &id) in publishers.iter().enumerate() {
-            traffic.add_sender(&connections, id, &topic(n), false);
+        let stride = if self.period.is_some() && !senders.is_multiple_of(STRIDE) { STRIDE } else { 1 };
+        for n in 0..senders {
+            traffic.add_sender(&connections, publishers[n * stride % senders], &topic(n), false);
         }
         for (n, &id) in (0..).zip(&subscribers) {
             match self.shape {
@@ -189,6 +232,7 @@ mod tests {
             filters: 1,
             scale: 1.0,
             dir: Default::default(),
+            ours: Default::default(),
             is_on_demand: false,
         };
         let uneven = Flow::new(Shape::FanIn(3), 1).large(100_001, 8);

@@ -4,10 +4,9 @@ use std::time::{Duration, Instant};
 
 use super::SETTLE;
 use super::clients::connect_clean;
-use super::metrics::{Metric, Metrics, lower, noted};
-use super::options::RunOptions;
 use crate::connections::Connections;
 use crate::fleet::{Subscriptions, disconnect_all, subscribe_all, wait_idle};
+use crate::load::{Metric, Metrics, RunOptions, lower, noted};
 use crate::{Fallible, process};
 
 pub(super) const METRICS: &[Metric] = &[

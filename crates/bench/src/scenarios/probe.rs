@@ -3,14 +3,12 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use mio::Events;
-
 use super::clients::{names, one_filter_each};
-use super::options::RunOptions;
-use crate::connections::{Callbacks, Connections};
-use crate::fleet::{ClientSpec, connect_all, subscribe_all};
+use crate::connections::Connections;
+use crate::fleet::{ClientSpec, connect_all, subscribe_all, turn};
 use crate::histogram::Histogram;
-use crate::wire::{Packet, PublishTemplate};
+use crate::load::RunOptions;
+use crate::wire::PublishTemplate;
 use crate::{Fallible, process};
 
 /// The pause of the connected client between an answer and its next message.
@@ -37,7 +35,7 @@ impl Probe {
     /// Publishes until a message arrives. The first node then also knows the routes of earlier subscriptions.
     pub fn await_route(mut self) -> Fallible<()> {
         let begun = Instant::now();
-        while self.exchange(Duration::from_millis(10))? != Echo::Arrived {
+        while !self.exchange(Duration::from_millis(10))? {
             if begun.elapsed() > PROBE_LIMIT {
                 return Err("no message crosses from the first node to the second".into());
             }
@@ -66,15 +64,18 @@ impl Probe {
         })
     }
 
-    /// Publishes a message, and waits up to `limit` for its delivery.
-    fn exchange(&mut self, limit: Duration) -> Fallible<Echo> {
-        let (sent, mut echo, mut events) = (Instant::now(), Echo::Awaited, Events::with_capacity(8));
+    /// Publishes a message, and returns whether it arrives within `limit`.
+    fn exchange(&mut self, limit: Duration) -> Fallible<bool> {
+        let (sent, mut has_arrived) = (Instant::now(), false);
         let message = PublishTemplate::new(self.connections.version(), PROBE_TOPIC, 0, false, &[0; 100]);
         message.write(self.connections.out(self.publisher), 0);
-        while echo == Echo::Awaited && sent.elapsed() < limit {
-            self.connections.turn(&mut events, limit, &mut echo)?;
+        while !has_arrived && sent.elapsed() < limit {
+            turn(&mut self.connections, limit, |_, _, _| {
+                has_arrived = true;
+                Ok(())
+            })?;
         }
-        Ok(echo)
+        Ok(has_arrived)
     }
 
     /// Returns the times until each message has arrived. One that takes longer than a pause also counts for those that it has held up.
@@ -82,7 +83,7 @@ impl Probe {
         let mut times = Histogram::default();
         while !is_over() {
             let sent = Instant::now();
-            if self.exchange(PROBE_LIMIT)? != Echo::Arrived {
+            if !self.exchange(PROBE_LIMIT)? {
                 return Err("the connected client did not get its message".into());
             }
             let held_up = std::iter::successors(Some(sent.elapsed()), |time| time.checked_sub(PROBE_PAUSE));
@@ -90,24 +91,5 @@ impl Probe {
             thread::sleep(PROBE_PAUSE);
         }
         Ok(times)
-    }
-}
-
-#[derive(PartialEq, Eq)]
-enum Echo {
-    Awaited,
-    Arrived,
-    Lost,
-}
-
-impl Callbacks for Echo {
-    fn opened(&mut self, _: &mut Connections, _: usize) {}
-
-    fn packet(&mut self, _: &mut Connections, _: usize, _: Packet<'_>) {
-        *self = Echo::Arrived;
-    }
-
-    fn closed(&mut self, _: &mut Connections, _: usize, _: &str) {
-        *self = Echo::Lost;
     }
 }

@@ -1,6 +1,15 @@
 //! The loads with retained messages.
 
-use super::*;
+use std::time::Duration;
+
+use super::SETTLE;
+use super::clients::connect_clean;
+use crate::Fallible;
+use crate::connections::Connections;
+use crate::fleet::{await_total, turn, wait_idle};
+use crate::load::{Metrics, RunOptions, faults};
+use crate::verify::{Faults, Header, Order, Payload, SequenceCheck};
+use crate::wire::{Ack, Packet, PublishTemplate, ping, subscribe};
 
 const TOPICS: usize = 20_000;
 const WAIT: Duration = Duration::from_millis(20);
@@ -10,12 +19,7 @@ struct Storing {
     templates: Vec<PublishTemplate>,
     qos: u8,
     window: usize,
-    /// Messages of the run.
-    count: usize,
-    sent: usize,
-    answers_missing: usize,
     refused: usize,
-    failed: Option<String>,
 }
 
 impl Storing {
@@ -29,86 +33,57 @@ impl Storing {
             PublishTemplate::new(connections.version(), &topic, qos, true, &payload)
         };
         let templates = (0..topics).map(template).collect();
-        Storing { templates, qos, window, count: 0, sent: 0, answers_missing: 0, refused: 0, failed: None }
+        Storing { templates, qos, window, refused: 0 }
     }
 
     /// Publishes so many messages, and waits for all answers.
     fn run(&mut self, connections: &mut Connections, ids: &[usize], count: usize) -> Fallible<()> {
-        (self.count, self.sent) = (count, 0);
-        ids.iter().for_each(|id| self.send(connections, *id, self.window));
-        let (mut events, mut heard_at) = (Events::with_capacity(64), Instant::now());
-        while self.answers_missing > 0 {
-            if connections.turn(&mut events, WAIT, self)? > 0 {
-                heard_at = Instant::now();
-            } else if heard_at.elapsed() > Duration::from_secs(30) {
-                return Err(format!("{} of {count} sent, then silence", self.sent).into());
+        let Storing { ref templates, qos, window, ref mut refused } = *self;
+        let mut numbers = 0..count;
+        let mut send = |connections: &mut Connections, id, most| {
+            let is_empty = numbers.is_empty();
+            for n in numbers.by_ref().take(most) {
+                templates[n % templates.len()].write(connections.out(id), (n % 60_000) as u16 + 1);
             }
-            if let Some(why) = self.failed.take() {
-                return Err(why.into());
+            if qos == 0 && !is_empty {
+                ping(connections.out(id));
             }
-        }
-        Ok(())
-    }
-
-    fn send(&mut self, connections: &mut Connections, id: usize, most: usize) {
-        let numbers = self.sent..self.count.min(self.sent + most);
-        self.sent = numbers.end;
-        for n in numbers.clone() {
-            let packet_id = u16::try_from(n % 60_000 + 1).unwrap_or(1);
-            self.templates[n % self.templates.len()].write(connections.out(id), packet_id);
-        }
-        if self.qos > 0 {
-            self.answers_missing += numbers.len();
-        } else if !numbers.is_empty() {
-            crate::wire::ping(connections.out(id));
-            self.answers_missing += 1;
-        }
-    }
-}
-
-impl Callbacks for Storing {
-    fn opened(&mut self, _: &mut Connections, _: usize) {}
-    fn packet(&mut self, connections: &mut Connections, id: usize, packet: Packet<'_>) {
-        let confirmed = match packet {
-            Packet::Ack { kind: Ack::PubAck, reason, .. } => {
-                self.refused += usize::from(reason >= 0x80);
-                1
-            }
-            Packet::PingResp if self.qos == 0 => self.window,
-            _ => return,
         };
-        self.answers_missing = self.answers_missing.saturating_sub(1);
-        self.send(connections, id, confirmed);
-    }
-    fn closed(&mut self, _: &mut Connections, _: usize, why: &str) {
-        self.failed.get_or_insert(format!("a connection ended in the middle of the run: {why}"));
-    }
-}
-
-/// Receives the retained messages of a new subscription.
-struct Fetching {
-    payload: Payload,
-    check: SequenceCheck,
-    received: usize,
-    failed: Option<String>,
-}
-
-impl Callbacks for Fetching {
-    fn opened(&mut self, _: &mut Connections, _: usize) {}
-    fn packet(&mut self, _: &mut Connections, _: usize, packet: Packet<'_>) {
-        if let Packet::Publish { payload, retain, .. } = packet {
-            self.received += 1;
-            match self.payload.open(payload) {
-                Some(header) if retain => {
-                    self.check.record(header);
+        ids.iter().for_each(|&id| send(connections, id, window));
+        await_total(connections, count, "messages confirmed", |connections, id, packet| {
+            let confirmed = match packet {
+                Packet::Ack { kind: Ack::PubAck, reason, .. } => {
+                    *refused += usize::from(reason >= 0x80);
+                    1
                 }
-                _ => self.check.record_corrupt(),
+                Packet::PingResp if qos == 0 => window,
+                _ => 0,
+            };
+            send(connections, id, confirmed);
+            Ok(confirmed)
+        })
+    }
+}
+
+/// Subscribes, and checks the retained messages.
+fn fetch(connections: &mut Connections, id: usize, expected: &Payload, count: usize) -> Fallible<Faults> {
+    let (version, mut check) = (connections.version(), SequenceCheck::new(0, 1, Order::Any));
+    let (mut received, mut silent) = (0, 0);
+    subscribe(connections.out(id), version, 1, &["kept/#"], 0);
+    while received < count && silent < 100 {
+        let with_input = turn(connections, WAIT, |_, _, packet| {
+            if let Packet::Publish { payload, retain, .. } = packet {
+                received += 1;
+                match expected.open(payload) {
+                    Some(header) if retain => _ = check.record(header),
+                    _ => check.record_corrupt(),
+                }
             }
-        }
+            Ok(())
+        })?;
+        silent = if with_input == 0 { silent + 1 } else { 0 };
     }
-    fn closed(&mut self, _: &mut Connections, _: usize, why: &str) {
-        self.failed.get_or_insert(format!("a connection ended in the middle of the run: {why}"));
-    }
+    Ok(check.faults(|_| count as u64))
 }
 
 /// Measures the storing, the fetching and the memory of retained messages.
@@ -117,7 +92,6 @@ pub(super) fn retained(options: &RunOptions) -> Fallible<Metrics> {
     let count = options.count(TOPICS);
     let payload = Payload::new(options.payload);
     let ids = connect_clean(&mut connections, "r", 4)?;
-    let mut events = Events::with_capacity(64);
     let mut storing = Storing::new(&connections, count, payload.blank(), 1, options.window as usize);
     wait_idle(&mut connections, SETTLE)?;
     let (growth, data, cpu) = (options.watch_memory()?, options.data()?, options.cpu()?);
@@ -128,22 +102,8 @@ pub(super) fn retained(options: &RunOptions) -> Fallible<Metrics> {
     let settled = (options.cpu()? - cpu).as_secs_f64();
     let (bytes, data) = (at_once.max(growth()?), options.data()? - data);
     let mut sum = Faults::default();
-    let before = options.cpu()?;
-    for &id in &ids[1..] {
-        let check = SequenceCheck::new(0, 1, Order::Any);
-        let mut fetching = Fetching { payload: payload.clone(), check, received: 0, failed: None };
-        let version = connections.version();
-        subscribe(connections.out(id), version, 1, &["kept/#"], 0);
-        let mut silent = 0;
-        while fetching.received < count && silent < 100 {
-            silent = if connections.turn(&mut events, WAIT, &mut fetching)? == 0 { silent + 1 } else { 0 };
-        }
-        if let Some(why) = fetching.failed {
-            return Err(why.into());
-        }
-        sum.add(fetching.check.faults(|_| count as u64));
-    }
-    let fetched = (count * (ids.len() - 1)) as f64 / (options.cpu()? - before).as_secs_f64().max(1e-9);
+    let mut fetch_all = |id: &usize| fetch(&mut connections, *id, &payload, count).map(|faults| sum.add(faults));
+    let fetched = (count * (ids.len() - 1)) as f64 / options.cpu_of(|| ids[1..].iter().try_for_each(&mut fetch_all))?;
     let mut metrics = vec![
         ("bytes_per_message", bytes / count as f64),
         ("data_per_message", data / count as f64),
@@ -169,9 +129,7 @@ pub(super) fn store(
     let (topics, messages) = (options.count(TOPICS.min(messages)), options.count(messages));
     let ids = connect_clean(&mut connections, "r", publishers)?;
     let mut storing = Storing::new(&connections, topics, Payload::new(options.payload).blank(), qos, window);
-    let before = options.cpu()?;
-    storing.run(&mut connections, &ids, messages)?;
-    let stored = messages as f64 / (options.cpu()? - before).as_secs_f64().max(1e-9);
+    let stored = messages as f64 / options.cpu_of(|| storing.run(&mut connections, &ids, messages))?;
     delete(&mut connections, ids[0], topics)?;
     Ok(vec![("stored_per_cpu_second", stored), ("refused", storing.refused as f64)])
 }

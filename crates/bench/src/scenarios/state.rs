@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use super::SETTLE;
 use super::clients::{AT_ONCE, connect_clean, delete_sessions, names, one_filter_each, spread};
-use super::metrics::{Metrics, faults};
-use super::options::RunOptions;
 use crate::fleet::{ClientSpec, Subscriptions, connect_all, disconnect_all, subscribe_all, wait_idle};
+use crate::load::{Metrics, RunOptions, faults};
 use crate::traffic::{Pace, RunLength, Traffic};
 use crate::{Fallible, process};
 
@@ -53,13 +52,12 @@ pub(super) fn subscriptions(options: &RunOptions, clients_per_filter: usize) -> 
             Subscriptions { id, filters: (0..per_client).map(|k| format!("device/{group}-{k}/state")).collect() }
         })
         .collect();
-    let (growth, cpu) = (options.watch_memory()?, options.cpu()?);
-    subscribe_all(&mut connections, &subscriptions, 0, 10, 2)?;
-    let cpu = (options.cpu()? - cpu).as_secs_f64();
+    let growth = options.watch_memory()?;
+    let cpu = options.cpu_of(|| subscribe_all(&mut connections, &subscriptions, 0, 10, 2))?;
     wait_idle(&mut connections, SETTLE)?;
     let bytes = growth()?;
     let count = (clients * per_client) as f64;
-    Ok(vec![("bytes_per_subscription", bytes / count), ("subscribes_per_cpu_second", count / cpu.max(1e-9))])
+    Ok(vec![("bytes_per_subscription", bytes / count), ("subscribes_per_cpu_second", count / cpu)])
 }
 
 pub(super) fn queue(options: &RunOptions) -> Fallible<Metrics> {

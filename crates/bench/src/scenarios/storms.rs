@@ -3,13 +3,11 @@
 use std::time::{Duration, Instant};
 
 use super::clients::{AT_ONCE, spread};
-use super::metrics::{Metrics, micros};
-use super::options::RunOptions;
 use super::probe::Probe;
-use super::rounds::repeat;
 use crate::Fallible;
 use crate::connections::Connections;
 use crate::fleet::{ClientSpec, connect_all, connect_and_disconnect};
+use crate::load::{Metrics, RunOptions, micros, repeat};
 
 /// So many clients connect and disconnect, each as `kind` changes it.
 pub(super) fn connects(options: &RunOptions, count: usize, kind: fn(ClientSpec) -> ClientSpec) -> Fallible<Metrics> {
@@ -22,10 +20,8 @@ pub(super) fn connects(options: &RunOptions, count: usize, kind: fn(ClientSpec) 
         let specs: Vec<_> = spread(&format!("c{round}"), AT_ONCE + count).into_iter().map(kind).collect();
         let (warm, measured) = specs.split_at(AT_ONCE);
         connect_and_disconnect(&mut connections, warm, AT_ONCE)?;
-        let before = options.cpu()?;
-        connect_and_disconnect(&mut connections, measured, AT_ONCE)?;
-        let cpu = (options.cpu()? - before).as_secs_f64();
-        Ok(vec![("per_cpu_second", count as f64 / cpu.max(1e-9)), ("cpu_us_each", cpu * 1e6 / count as f64)])
+        let cpu = options.cpu_of(|| connect_and_disconnect(&mut connections, measured, AT_ONCE))?;
+        Ok(vec![("per_cpu_second", count as f64 / cpu), ("cpu_us_each", cpu * 1e6 / count as f64)])
     })
 }
 

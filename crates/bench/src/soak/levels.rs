@@ -2,7 +2,7 @@
 
 use super::run::NODES;
 use super::samples::{Column, LATENCIES, NodeSample, OF_NODE, Sample};
-use crate::durable::median;
+use crate::series::median;
 
 /// Megabytes of a file of the journal.
 const SEGMENT: f64 = 8.4;

@@ -4,15 +4,12 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::{fs, thread};
 
-use serde_json::Value;
-
 use super::clients::{self, QUEUE, READINGS, SERVICE, STREAM};
 use super::run::{NODES, Plan, Run};
-use crate::Fallible;
-use crate::devices::is_ready;
+use crate::cluster::{Broker, Cluster, Setup, is_ready};
+use crate::daemon::Daemon;
 use crate::disk::copy_tree;
-use crate::durable::{Cluster, Kind, Options, Setup};
-use crate::sinks::{AT_LEAST_ONCE, Server};
+use crate::{Fallible, servers};
 
 /// The nodes share the cores of one host. The rate is the shipped one, which other benchmarks lift.
 const SETTINGS: &str = "allow_anonymous = false\n\
@@ -29,26 +26,24 @@ pub(super) struct Nodes<'a> {
 }
 
 pub(super) fn spawn(plan: &Plan) -> Fallible<Cluster> {
-    let options = Options { ours: plan.old.clone(), dir: plan.dir.clone(), ..Options::default() };
-    let settings: &'static str = format!("{SETTINGS}{}\n", plan.settings.join("\n")).leak();
-    let setup = Setup { settings, has_api: true, is_shipped: true, ..Setup::ours(&options, Kind::Quorum, NODES) };
-    Cluster::spawn(&options, &setup)
+    let settings = SETTINGS.to_owned() + &plan.settings.join("\n");
+    Cluster::spawn(&Broker::ours(&plan.old)?, Setup::shipped(NODES).with(&settings), &plan.dir)
 }
 
 impl Nodes<'_> {
     pub fn apis(&self) -> impl Iterator<Item = SocketAddr> {
-        self.cluster.nodes.iter().map(|node| SocketAddr::new(node.address().ip(), node.api_port()))
+        self.cluster.nodes.iter().map(Daemon::api)
     }
 
     /// Makes a cluster with the rule and the users.
-    pub fn form(&mut self, database: &Server) -> Fallible<()> {
+    pub fn form(&mut self, database: &Daemon) -> Fallible<()> {
         (1..NODES).try_for_each(|node| self.join(node))?;
         self.await_health()?;
-        AT_LEAST_ONCE.create(&self.cluster, database)?;
+        servers::create_sink(&self.cluster.nodes[0], database, "at_least_once")?;
         self.run.say(&format!("{NODES} nodes run {}", self.run.plan.old.display()));
         let users = Vec::from_iter((0..self.run.plan.devices).map(clients::name).chain([SERVICE.to_owned()]));
         let node = &self.cluster.nodes[0];
-        let file = node.home().join("users.csv");
+        let file = node.home.join("users.csv");
         for some in users.chunks(USERS_PER_IMPORT) {
             let rows = Vec::from_iter(some.iter().map(|user| format!("{user},{}\n", clients::password(user))));
             fs::write(&file, "user_id,password\n".to_owned() + &rows.concat())?;
@@ -70,8 +65,7 @@ impl Nodes<'_> {
     }
 
     pub fn stream_megabytes(&self) -> Fallible<f64> {
-        let stream: Value =
-            serde_json::from_slice(&self.cluster.nodes[0].control(&["streams", "show", STREAM, "--json"])?)?;
+        let stream = self.cluster.nodes[0].json(&["streams", "show", STREAM])?;
         Ok(stream["bytes"].as_f64().ok_or("the stream has no size")? / 1e6)
     }
 
@@ -122,7 +116,7 @@ impl Nodes<'_> {
         if let Some(index) = self.apis().position(|api| !is_ready(api)) {
             return Err(format!("node {} is not ready", index + 1).into());
         }
-        let status: Value = serde_json::from_slice(&nodes[0].control(&["durable", "status", "--json"])?)?;
+        let status = nodes[0].json(&["durable", "status"])?;
         let role = |name: String| {
             let replica = &status["nodes"].as_array()?.iter().find(|row| row["node"] == name)?["replica"];
             (replica["has_quorum"] == true && replica["lag"].as_u64()? <= LAG_MAX).then_some(replica["role"].as_str()?)
@@ -137,9 +131,9 @@ impl Nodes<'_> {
     pub fn save_logs(&self) -> Fallible<()> {
         for (node, number) in self.cluster.nodes.iter().zip(1..) {
             let to = self.run.plan.out.join(format!("node-{number}"));
-            fs::copy(node.home().join("output.txt"), node.home().join("log/output.txt"))?;
-            copy_tree(&node.home().join("log"), &to)?;
-            for file in fs::read_dir(node.home().join("log"))?.flatten() {
+            fs::copy(node.home.join("output.txt"), node.home.join("log/output.txt"))?;
+            copy_tree(&node.home.join("log"), &to)?;
+            for file in fs::read_dir(node.home.join("log"))?.flatten() {
                 let text = fs::read_to_string(file.path()).unwrap_or_default();
                 if let Some(line) = text.lines().find(|line| line.contains("panicked")) {
                     self.run.fail(&format!("node {number}: {line}"));

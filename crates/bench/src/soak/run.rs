@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use super::samples::Timeline;
 use crate::Fallible;
+use crate::cluster::Cluster;
 use crate::devices::{Choice, Fleet, Setup};
-use crate::durable::Cluster;
 
 pub(super) const NODES: usize = 7;
 const POLL: Duration = Duration::from_millis(500);

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use super::run::Run;
 use super::samples::{NodeSample, Sample};
+use crate::cluster::Cluster;
 use crate::devices::Job;
 use crate::disk::allocated;
-use crate::durable::Cluster;
 use crate::histogram::Histogram;
 use crate::process;
 
