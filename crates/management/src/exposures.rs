@@ -6,6 +6,7 @@ use std::time::Duration;
 use auth::{AccountKind, Sources, passwords};
 use config::Settings;
 use node::Node;
+use platform::Clock;
 use security::{Finding, PUBLIC_PASSWORD, Report, Setup};
 use serde_json::json;
 
@@ -63,7 +64,7 @@ impl Snapshot {
 
 /// Returns the whole report; `None` if the node stops.
 pub async fn report(admin: &Admin) -> Option<Report> {
-    let (snapshot, now) = (Snapshot::of(&admin.node), crate::access::accounts::now_secs());
+    let (snapshot, now) = (Snapshot::of(&admin.node), Clock::epoch_secs());
     let of_kind = |kind| admin.accounts.list(kind).into_iter().map(move |(name, account)| (kind, name, account));
     let mut accounts: Vec<_> = of_kind(AccountKind::User).chain(of_kind(AccountKind::Application)).collect();
     accounts.retain(|(.., account)| account.may_log_in(now));

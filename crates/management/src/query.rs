@@ -75,10 +75,7 @@ impl<Q: Query> AnyQuery for Q {
     }
 
     fn decode_reply(&self, body: &[u8]) -> AnyOutcome {
-        match serde_json::from_slice::<Q::Reply>(body) {
-            Ok(reply) => Ok(Box::new(reply)),
-            Err(_) => Err(Cause::NotSupported),
-        }
+        Ok(Box::new(serde_json::from_slice::<Q::Reply>(body).map_err(|_| Cause::NotSupported)?))
     }
 }
 
@@ -94,7 +91,7 @@ macro_rules! query_table {
         $(
             $(#[$doc])*
             #[derive(Clone, serde::Serialize, serde::Deserialize)]
-            pub(super) struct $query $(($(pub $type),+))?;
+            pub(crate) struct $query $(($(pub $type),+))?;
 
             impl $crate::query::Query for $query {
                 const NAME: &str = $name;
@@ -183,6 +180,11 @@ pub async fn nodes_in(node: &Node, scope: Scope) -> Vec<String> {
     }
 }
 
+/// Returns the names of the other running nodes, and records the stopped ones like [`nodes_in`].
+pub async fn running_peers(node: &Node) -> Vec<String> {
+    nodes_in(node, Scope::Cluster).await.into_iter().filter(|name| name != node.name()).collect()
+}
+
 /// Queries the nodes in a scope at the same time. Returns the name and the outcome of each.
 pub async fn query_scope_outcomes<Q: Query>(
     admin: &Admin,
@@ -190,9 +192,8 @@ pub async fn query_scope_outcomes<Q: Query>(
     limit: Duration,
     query: Q,
 ) -> Result<Vec<(String, Outcome<Q>)>> {
-    let outcomes = query_scope_any(admin, scope, limit, &query).await?;
-    let mut all = Vec::with_capacity(outcomes.len());
-    for (name, outcome) in outcomes {
+    let mut all = Vec::new();
+    for (name, outcome) in query_scope_any(admin, scope, limit, &query).await? {
         all.push((name, outcome.map(typed)));
     }
     Ok(all)
@@ -215,20 +216,18 @@ async fn query_scope_any(
     checked.collect()
 }
 
-/// Queries `nodes` at the same time. An outcome is `None` if the node name is invalid or this node stops, as for [`send`].
-pub async fn query_nodes_outcomes<Q: Query>(
+/// Queries `nodes` at the same time. The reply is `None` for a node that does not answer in time.
+pub async fn query_nodes<Q: Query>(
     admin: &Admin,
-    nodes: Vec<String>,
+    nodes: &[String],
     limit: Duration,
     query: Q,
-) -> Vec<(String, Option<Outcome<Q>>)> {
-    let mut all = Vec::with_capacity(nodes.len());
-    for (name, outcome) in query_nodes_any(admin, nodes, limit, &query).await {
-        all.push((name, outcome.map(|outcome| outcome.map(typed))));
-    }
-    all
+) -> Vec<(String, Option<Q::Reply>)> {
+    let outcomes = query_nodes_any(admin, nodes.to_vec(), limit, &query).await;
+    outcomes.into_iter().map(|(name, outcome)| (name, outcome.and_then(|it| it.ok()).map(typed))).collect()
 }
 
+/// An outcome is `None` if the node name is invalid or this node stops, as for [`send`].
 /// The future is boxed, so that those of its many callers stay small.
 fn query_nodes_any<'a>(
     admin: &'a Admin,
@@ -257,6 +256,7 @@ fn query_nodes_any<'a>(
 
 /// Returns the names and replies of the nodes in a scope. If the scope is a single node, a missing reply is an error.
 pub async fn ask_scope<Q: Query>(admin: &Admin, scope: Scope, query: Q) -> Result<Vec<(String, Q::Reply)>> {
+    // This is compiled for each query, and a loop is far less code than `collect`.
     let mut all = Vec::new();
     for (name, reply) in ask_scope_any(admin, scope, &query).await? {
         all.push((name, typed(reply)));
@@ -286,11 +286,30 @@ pub async fn ask_cluster<Q: Query>(admin: &Admin, query: Q) -> Result<Vec<Q::Rep
     Ok(all)
 }
 
+/// Returns the replies of those of `nodes` that answer in time.
+pub async fn ask_nodes<Q: Query>(
+    admin: &Admin,
+    nodes: Vec<String>,
+    limit: Duration,
+    query: Q,
+) -> Vec<(String, Q::Reply)> {
+    let outcomes = query_nodes_any(admin, nodes, limit, &query).await;
+    outcomes.into_iter().filter_map(|(name, outcome)| Some((name, typed(outcome?.ok()?)))).collect()
+}
+
 /// Returns the reply of a single node.
 pub async fn ask_one<Q: Query>(admin: &Admin, node: Scope, query: Q) -> Result<Q::Reply> {
-    let (_, reply) =
-        ask_scope_any(admin, node, &query).await?.pop().ok_or_else(|| Refusal::node_down(admin.node.name()))?;
-    Ok(typed(reply))
+    ask_one_any(admin, node, TIMEOUT, &query).await.map(typed)
+}
+
+/// Like [`ask_one`], with another time limit.
+pub async fn ask_one_within<Q: Query>(admin: &Admin, node: Scope, limit: Duration, query: Q) -> Result<Q::Reply> {
+    ask_one_any(admin, node, limit, &query).await.map(typed)
+}
+
+async fn ask_one_any(admin: &Admin, node: Scope, limit: Duration, query: &dyn AnyQuery) -> Result<AnyReply> {
+    let (name, outcome) = query_scope_any(admin, node, limit, query).await?.pop().ok_or_else(Refusal::stopping)?;
+    outcome.map_err(|_| Refusal::node_down(&name))
 }
 
 /// Requests a change of one client. Returns true if a node has made it, and false if no node has the client.
@@ -328,4 +347,13 @@ async fn find_client_any(
     let verb = if silent.len() == 1 { "does" } else { "do" };
     let message = format!("{} {verb} not answer, and the client may be there", silent.join(", "));
     Err(Refusal { message, ..Refusal::node_down(node) })
+}
+
+/// Returns the first items, as long as their sizes add up to at most `bytes_max`.
+pub fn fitting<T>(
+    items: impl IntoIterator<Item = T>,
+    mut bytes_max: usize,
+    size: impl Fn(&T) -> usize,
+) -> impl Iterator<Item = T> {
+    items.into_iter().take_while(move |item| bytes_max.checked_sub(size(item)).map(|left| bytes_max = left).is_some())
 }

@@ -93,7 +93,20 @@ impl Refusal {
 
     /// Returns the error for work that was aborted because the node is stopping.
     pub fn stopping() -> Refusal {
-        Refusal::new(Code::Unknown, "failed", "the node stops")
+        Refusal::failed("the node stops")
+    }
+
+    /// A step has failed, for a reason that no program would tell from others.
+    pub fn failed(message: impl Into<String>) -> Refusal {
+        Refusal::new(Code::Unknown, "failed", message)
+    }
+
+    pub fn missing_parameter(message: impl Into<String>) -> Refusal {
+        Refusal::new(Code::MissingParameter, "missing_parameter", message)
+    }
+
+    pub fn bad_topic(message: impl Into<String>) -> Refusal {
+        Refusal::new(Code::BadTopic, "bad_topic", message)
     }
 
     /// The Raft log has not confirmed a change.

@@ -46,6 +46,11 @@ impl Clock {
         Epoch(since.map_or(0, |d| d.as_millis() as u64))
     }
 
+    /// Returns the wall-clock time in seconds.
+    pub fn epoch_secs() -> u64 {
+        Clock::epoch().0 / 1_000
+    }
+
     /// Returns the wall-clock time without its jumps since the start of the process.
     pub fn steady_epoch(&self) -> Epoch {
         Epoch(self.started_at.0 + self.started.elapsed().as_millis() as u64)

@@ -64,7 +64,7 @@ async fn end(admin: &Admin, request: Request) -> Result<Answer> {
     if !dry_run {
         losses::catch_up(&admin.node).await.ok_or_else(losses::no_quorum)?;
         let counted = end_in_scope(admin, &request, EndAbsent(filter.clone(), true)).await?;
-        Losses::of_sessions(counted.messages).allow(request.consent())?;
+        Losses::of_sessions(counted.messages).allow(request.consent)?;
     }
     Answer::data(&end_in_scope(admin, &request, EndAbsent(filter, dry_run)).await?)
 }

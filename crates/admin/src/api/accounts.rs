@@ -2,11 +2,10 @@
 
 use auth::{Account, AccountKind, Role, passwords};
 use emqx4::lenient;
-use management::Admin;
-use management::Policy;
 use management::access::accounts::{AccountChange, AccountSecret, random_secret};
 use management::access::users::TENANT_HASHING;
 use management::refusal::run_blocking;
+use management::{Admin, Policy};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
@@ -150,7 +149,7 @@ async fn write(admin: &Admin, kind: AccountKind, id: &str, change: AccountChange
 
 async fn applications(admin: &Admin, _: Request) -> Result<Answer> {
     let all = admin.accounts.list(AccountKind::Application);
-    Answer::data(&all.iter().map(|(id, account)| Application::new(id, account)).collect::<Vec<_>>())
+    Answer::items(all.iter().map(|(id, account)| Application::new(id, account)))
 }
 
 async fn application(admin: &Admin, request: Request) -> Result<Answer> {
@@ -190,7 +189,7 @@ async fn delete_application(admin: &Admin, request: Request) -> Result<Answer> {
 async fn users(admin: &Admin, _: Request) -> Result<Answer> {
     let all = admin.accounts.list(AccountKind::User);
     let user = |(username, Account { description: tags, role, tenant, .. })| User { username, tags, role, tenant };
-    Answer::data(&all.into_iter().map(user).collect::<Vec<_>>())
+    Answer::items(all.into_iter().map(user))
 }
 
 async fn add_user(admin: &Admin, request: Request) -> Result<Answer> {
@@ -220,24 +219,15 @@ async fn delete_user(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn change_password(admin: &Admin, request: Request) -> Result<Answer> {
     let (name, json) = (request.path_part("username"), request.body::<PasswordJson>()?);
-    let _turn = if request.is_tenant_account { Some(TENANT_HASHING.lock().await) } else { None };
+    let _turn = if request.namespace.is_by_tenant() { Some(TENANT_HASHING.lock().await) } else { None };
     let is_reachable = |account: &Account| request.namespace.includes(account.tenant.as_deref());
-    let Some(before) = admin.accounts.find(AccountKind::User, &name).filter(is_reachable) else {
-        return Err(Refusal::emqx4_message("Username Not Found"));
-    };
+    let before = admin.accounts.find(AccountKind::User, &name).filter(is_reachable);
+    let hash = before.ok_or_else(|| Refusal::emqx4_message("Username Not Found"))?.hash;
     // Only requests on HTTP ports need the old password. The owner of the node, who uses the Unix socket, does not.
-    if !request.owns_node() {
-        let (hash, old) = (before.hash.clone(), json.old_pwd.unwrap_or_default());
-        if !run_blocking(move || passwords::verify(&hash, old.as_bytes())).await? {
-            return Err(Refusal::emqx4_message("Username/Password error"));
-        }
+    let old = json.old_pwd.unwrap_or_default();
+    if !request.owns_node() && !run_blocking(move || passwords::verify(&hash, old.as_bytes())).await? {
+        return Err(Refusal::emqx4_message("Username/Password error"));
     }
-    write(
-        admin,
-        AccountKind::User,
-        &name,
-        AccountChange::of_secret(AccountSecret::Password(json.new_pwd)),
-        Policy::Change,
-    )
-    .await
+    let change = AccountChange::of_secret(AccountSecret::Password(json.new_pwd));
+    write(admin, AccountKind::User, &name, change, Policy::Change).await
 }

@@ -10,12 +10,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::rest::client_index::{ClientSelector, ListItemKind, select_clients};
-use crate::rest::paging::ListRange;
+use crate::rest::client_index::is_client_listed;
 use crate::rest::schema::OneOrMore;
 use crate::rest::{
-    Answer, Code, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
-    request,
+    Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table, request,
 };
 
 /// The default of `_limit` if a request for ACL rules has only `_page`, as in 4.4. Without both, all rules are listed.
@@ -207,14 +205,18 @@ async fn rules(admin: &Admin, request: Request) -> Result<Answer> {
     if !is_paged {
         page.limit = page.limit.max(all.len());
     }
-    let all = all.into_iter().map(|(kind, name, rule)| to_listed_rule(AclRule::new(kind, name, rule)));
-    let is_filtered = FILTERS.iter().any(|filter| request.query(filter).is_some());
-    let mut listing = if is_filtered { Page { page: 1, limit: usize::MAX } } else { page }.select_from(all);
-    drop(lists);
-    if is_filtered {
-        listing.items.retain(|rule| matches_filters(&json!(rule), &request));
-        listing = page.select_from(listing.items.into_iter());
+    let listed = |(kind, name, rule)| ListedRule {
+        rule: AclRule::new(kind, name, rule),
+        all: (kind == Kind::All).then_some("$all"),
+    };
+    if FILTERS.iter().any(|filter| request.query(filter).is_some()) {
+        let all = Vec::from_iter(all.into_iter().map(listed));
+        drop(lists);
+        let found = Vec::from_iter(all.into_iter().filter(|rule| matches_filters(&json!(rule), &request)));
+        return Answer::list(&page.select_from(found.into_iter()), page);
     }
+    let listing = page.select_from(all.into_iter()).map(listed);
+    drop(lists);
     Answer::list(&listing, page)
 }
 
@@ -229,11 +231,6 @@ fn matches_filters(rule: &Value, request: &Request) -> bool {
             None => rule[*filter] == wanted,
         }
     })
-}
-
-fn to_listed_rule(rule: AclRule) -> ListedRule {
-    let all = (rule.subject().0 == Kind::All).then_some("$all");
-    ListedRule { rule, all }
 }
 
 async fn grant(admin: &Admin, request: Request) -> Result<Answer> {
@@ -309,17 +306,9 @@ async fn local_acl_cache(node: &Node, clientid: &str) -> Option<Vec<CachedDecisi
 }
 
 async fn clear_local_acl_cache(node: &Node, clientid: Option<String>) -> bool {
-    match &clientid {
-        None => {
-            node.clear_all_acl_caches().await;
-            true
-        }
-        Some(id) => node.clear_acl_cache(id).await || is_client_listed(node, id).await,
-    }
-}
-
-/// True if this node lists the client. That includes an offline client with a replicated session, which no shard has.
-async fn is_client_listed(node: &Node, clientid: &str) -> bool {
-    let first = ListRange { skip: 0, limit: 1, bytes: usize::MAX };
-    select_clients(node, ClientSelector::ClientId(clientid.to_owned()), ListItemKind::Clients, first).await.count > 0
+    let Some(id) = &clientid else {
+        node.clear_all_acl_caches().await;
+        return true;
+    };
+    node.clear_acl_cache(id).await || is_client_listed(node, id).await
 }

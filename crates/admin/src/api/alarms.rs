@@ -88,7 +88,7 @@ async fn list(admin: &Admin, which: AlarmFilter, request: Request) -> Result<Ans
             reply.as_ref().err().map(|cause| if request.needs_emqx4_format() { "nodedown" } else { cause.name() });
         NodeAlarms { node, alarms: reply.unwrap_or_default(), error: error.map(str::to_owned) }
     });
-    Answer::data(&rows.collect::<Vec<_>>())
+    Answer::items(rows)
 }
 
 async fn deactivate(admin: &Admin, request: Request) -> Result<Answer> {
@@ -114,12 +114,8 @@ async fn local_alarms(node: &Node, which: AlarmFilter) -> Vec<AlarmJson> {
         all.extend(node.alarms().past().await);
     }
     let now = Clock::epoch().0 * 1000;
-    let mut bytes = 0;
-    let fits = |alarm: &Alarm| {
-        bytes += alarm.message.len() + alarm.details.to_string().len() + 200;
-        bytes < REPLY_BYTES_MAX
-    };
-    all.into_iter().take_while(fits).map(|alarm| alarm_json(alarm, now)).collect()
+    let size = |alarm: &Alarm| alarm.message.len() + alarm.details.to_string().len() + 200;
+    query::fitting(all, REPLY_BYTES_MAX, size).map(|alarm| alarm_json(alarm, now)).collect()
 }
 
 fn alarm_json(alarm: Alarm, now: u64) -> AlarmJson {

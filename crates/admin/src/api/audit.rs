@@ -1,7 +1,8 @@
 //! The audit log: the changes that operators have requested, with their results. It has no secrets and no payloads.
 
 use axum::body::{Body, to_bytes};
-use axum::http::Method;
+use axum::extract::Request as HttpRequest;
+use axum::http::{Method, Uri};
 use axum::response::Response;
 use management::Admin;
 use management::audit::change::{Change, Details, sanitize_text};
@@ -10,8 +11,9 @@ use platform::Clock;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::http::tenancy;
 use crate::rest::answer::TOTAL_HEADER;
-use crate::rest::{Answer, Endpoint, Listing, Request, Result, endpoint_table, query_table};
+use crate::rest::{Answer, Endpoint, Listing, Principal, Request, Result, endpoint_table, query_table};
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/audit" changes, "Lists the latest changes by operators on all running nodes, the newest first." -> Listing<Change>;
@@ -30,6 +32,13 @@ pub(crate) struct Author {
     pub from: String,
 }
 
+impl Author {
+    pub fn new(caller: &Principal, uri: &Uri, from: String) -> Author {
+        let tenant = tenancy::audited_tenant(caller.tenant.as_deref(), uri);
+        Author { account: caller.name.clone(), tenant, is_tenant_account: caller.tenant.is_some(), from }
+    }
+}
+
 /// Marks an answer without the field `code` as that of a change that was made.
 #[derive(Clone, Copy)]
 pub(crate) struct ChangeMade;
@@ -41,11 +50,23 @@ pub(crate) fn is_audited_change(method: &Method, path: &str) -> bool {
 }
 
 /// True if the request changes something, or reads the messages of a queue.
-pub(crate) fn is_audited(method: &Method, path: &str) -> bool {
+fn is_audited(method: &Method, path: &str) -> bool {
     const READS: [&str; 3] = ["mqueue_messages", "inflight_messages", "mqueue_download"];
     // The routes of version 5 match decoded segments.
     let last = path.rsplit('/').find(|segment| !segment.is_empty()).and_then(config::percent::decode);
     is_audited_change(method, path) || last.is_some_and(|last| READS.contains(&&*last))
+}
+
+/// Lets `answer` handle a request, and writes the result to the audit log if it belongs there.
+pub(crate) async fn audited<F: Future<Output = Response>>(
+    admin: &Admin,
+    author: Author,
+    http: HttpRequest,
+    answer: impl FnOnce(HttpRequest) -> F,
+) -> Response {
+    let (method, path) = (http.method().clone(), http.uri().path().to_owned());
+    let response = answer(http).await;
+    if is_audited(&method, &path) { write_audit_entry(admin, author, &method, &path, response).await } else { response }
 }
 
 /// Writes a request and its result to the audit log. Returns the answer unchanged.
@@ -97,10 +118,5 @@ async fn changes(admin: &Admin, request: Request) -> Result<Answer> {
 
 /// Returns the latest audit entries of this node, the newest first.
 fn local_audit_entries(admin: &Admin) -> Vec<Change> {
-    let mut bytes = 0;
-    let fits = |change: &Change| {
-        bytes += json!(change).to_string().len() + 1;
-        bytes < REPLY_BYTES_MAX
-    };
-    admin.audit.latest().into_iter().take_while(fits).collect()
+    query::fitting(admin.audit.latest(), REPLY_BYTES_MAX, |change| json!(change).to_string().len() + 1).collect()
 }

@@ -8,10 +8,9 @@ use auth::masking::{SourceFields, mask};
 use auth::{ClientProfile, TrialQuestion};
 use broker::access::{Operation, QoS, Verdict};
 use config::{NamedSource, Settings, SourcePurpose, SourceType};
-use management::Admin;
-use management::Requester;
 use management::auth_sources::{self, Place, refusal};
 use management::settings::report::{Report, fault_lines};
+use management::{Admin, Requester};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -151,7 +150,7 @@ async fn types(_: &Admin, _: Request) -> Result<Answer> {
     };
     let pairs = PURPOSES.into_iter().flat_map(|purpose| SourceType::ALL.map(|kind| (purpose, kind)));
     let served = pairs.filter(|(purpose, kind)| kind.serves(*purpose));
-    Answer::data(&served.map(|(purpose, kind)| describe(purpose, kind)).collect::<Vec<_>>())
+    Answer::items(served.map(|(purpose, kind)| describe(purpose, kind)))
 }
 
 async fn list(admin: &Admin, _: Request) -> Result<Answer> {
@@ -165,7 +164,7 @@ async fn list(admin: &Admin, _: Request) -> Result<Answer> {
         listener: source.listener.clone(),
         settings: source.fields().iter().map(|(field, value)| (field.clone(), mask(field, value))).collect(),
     };
-    Answer::data(&admin.node.settings().back_ends.named.iter().map(row).collect::<Vec<_>>())
+    Answer::items(admin.node.settings().back_ends.named.iter().map(row))
 }
 
 async fn create(admin: &Admin, request: Request) -> Result<Answer> {

@@ -20,7 +20,7 @@ query_table! {
 
 /// The sources of one node, in the order in which it asks them.
 #[derive(Serialize, Deserialize, JsonSchema)]
-pub(super) struct NodeBackEnds {
+pub struct NodeBackEnds {
     node: String,
     authentication: Vec<SourceStatus>,
     acl: Vec<SourceStatus>,
@@ -41,7 +41,7 @@ struct ZoneSources {
 
 async fn back_ends(admin: &Admin, request: Request) -> Result<Answer> {
     let all = query::ask_scope(admin, request.scope(), ReadBackEnds).await?;
-    Answer::from_all_nodes(&all.into_iter().map(|(_, reply)| reply).collect::<Vec<_>>())
+    Answer::from_all_nodes(all.into_iter().map(|(_, reply)| reply))
 }
 
 /// Returns the status of one source on each running node; `None` where it is not switched on.

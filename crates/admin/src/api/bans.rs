@@ -2,9 +2,8 @@
 
 use auth::{Ban, BanTarget, Kind};
 use emqx4::lenient;
-use management::Admin;
-use management::Policy;
 use management::access::bans::{self, NamedBan};
+use management::{Admin, Policy};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -80,7 +79,7 @@ async fn ban(admin: &Admin, request: Request) -> Result<Answer> {
         ban.until = Some(millis / 1_000);
     }
     (named.ban.at, named.ban.until) = (*ban.at.get_or_insert(named.ban.at), ban.until);
-    bans::add(admin, &request.namespace, named, Policy::Replace, request.consent()).await?;
+    bans::add(admin, &request.namespace, named, Policy::Replace, request.consent).await?;
     if request.needs_emqx4_format() { Answer::data(&ban) } else { Answer::ok() }
 }
 

@@ -44,7 +44,7 @@ struct BridgeForward {
 
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     let nodes = query::ask_scope(admin, request.scope(), ListBridges).await?;
-    Answer::data(&nodes.into_iter().flat_map(|(_, bridges)| bridges).collect::<Vec<_>>())
+    Answer::items(nodes.into_iter().flat_map(|(_, bridges)| bridges))
 }
 
 async fn show(admin: &Admin, request: Request) -> Result<Answer> {
@@ -75,20 +75,11 @@ async fn delete(admin: &Admin, of_topic: fn(String) -> BridgeChange, request: Re
 
 async fn change(admin: &Admin, change: BridgeChange, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
-    let mut outcomes = query::query_scope_outcomes(
-        admin,
-        request.single_node_scope(),
-        CHANGE_LIMIT,
-        ChangeBridge(name.clone(), change),
-    )
-    .await?;
-    let (node, outcome) = outcomes.pop().ok_or_else(Refusal::stopping)?;
-    match outcome.map_err(|_| Refusal::node_down(&node))? {
-        Ok(is_new) => Answer::ok_if(
-            is_new,
-            Refusal::new(Code::Unknown, "already_started", format!("{name} is connected already")),
-        ),
+    let (node, query) = (request.single_node_scope(), ChangeBridge(name.clone(), change));
+    match query::ask_one_within(admin, node, CHANGE_LIMIT, query).await? {
+        Ok(true) => Answer::ok(),
+        Ok(false) => Err(Refusal::new(Code::Unknown, "already_started", format!("{name} is connected already"))),
         Err(ChangeError::NotFound) => Err(not_found(&name)),
-        Err(ChangeError::Failed(why)) => Err(Refusal::new(Code::Unknown, "failed", why)),
+        Err(ChangeError::Failed(why)) => Err(Refusal::failed(why)),
     }
 }

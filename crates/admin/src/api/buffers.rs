@@ -43,7 +43,7 @@ async fn show(admin: &Admin, request: Request) -> Result<Answer> {
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let (name, tables) = (request.path_part("name"), admin.rules.lock().await?.clone());
     if let Some(retired) = tables.find_retired(&name) {
-        backlog::losses(admin, &AtRisk::with_action(&tables, retired)).await?.allow(request.consent())?;
+        backlog::losses(admin, &AtRisk::with_action(&tables, retired)).await?.allow(request.consent)?;
         let (records, letters) = Census::take(admin, std::slice::from_ref(&name)).await?.totals(&name);
         backlog::delete_retired(admin, &[name]).await?;
         apply_on_all_nodes(admin).await?;
@@ -55,7 +55,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
         return Err(Refusal::bad_parameter(why));
     }
     let at_risk = AtRisk { buffer: name.clone(), threat: Threat::Deletion, is_replicated: true };
-    backlog::losses(admin, &[at_risk]).await?.allow(request.consent())?;
+    backlog::losses(admin, &[at_risk]).await?.allow(request.consent)?;
     let wanted = name.clone();
     let deleted = admin.integration.delivery.delete_replicated(move |other| other == wanted).await;
     let count = deleted.map_err(Refusal::no_quorum)?;
@@ -94,6 +94,5 @@ async fn find_user(admin: &Admin, name: &str) -> Result<Option<String>> {
 async fn local_buffers_slice(admin: &Admin, part: ListRange) -> ListSlice<NodeBuffer> {
     let mut all = local_buffers(admin).await;
     all.sort_by(|a, b| a.name.cmp(&b.name));
-    let count = all.len();
-    ListSlice::new(all.into_iter().skip(part.skip).take(part.limit).collect(), count, part)
+    ListSlice::cut(all, part)
 }

@@ -8,9 +8,8 @@ use std::sync::Arc;
 
 use broker::ProtocolVersion;
 use management::{Admin, losses};
-use node::Node;
-use node::TransportDetails;
 use node::status::Denials;
+use node::{Node, TransportDetails};
 use platform::format::local_time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -43,9 +42,9 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 query_table! {
     /// The clients of one client id, of one user name, or all.
     "Clients" ListClients(id: Option<String>, username: Option<String>, part: ListRange) -> ListSlice<Client> = |admin| local_clients(&admin.node, select_by_id_or_username(id, username), part).await;
-    "Matching" FilterClients(filter: ClientFilter, part: ListRange) -> ListSlice<Client> = |admin| local_clients(&admin.node, select_by_filter(filter), part).await;
+    "Matching" FilterClients(filter: ClientFilter, part: ListRange) -> ListSlice<Client> = |admin| local_clients(&admin.node, ClientSelector::Matching(Arc::new(move |it| filter.matches(it))), part).await;
     "RankClients" RankClients(filter: ClientFilter, order: SortOrder, part: ListRange) -> ListSlice<SortKey> = |admin| local_sort_keys(&admin.node, filter, order, part).await;
-    "ClientsById" ClientsById(ids: Vec<String>, part: ListRange) -> ListSlice<Client> = |admin| local_clients_by_id(&admin.node, ids, part).await;
+    "ClientsById" ClientsById(ids: Vec<String>, part: ListRange) -> ListSlice<Client> = |admin| ListSlice::cut(read_clients(&admin.node, ids.into_iter().take(STEP).map(Arc::from).collect()).await, part);
     "Kick" Kick(id: String) -> bool = |admin| admin.node.kick_client(&id).await;
 }
 
@@ -220,11 +219,7 @@ async fn clients(admin: &Admin, request: Request) -> Result<Answer> {
             }
         }
     }
-    if filter.is_some() && request.needs_emqx4_format() {
-        Answer::filtered_list(&listing, page)
-    } else {
-        Answer::list(&listing, page)
-    }
+    Answer::filtered_list(&listing, page, filter.is_some() && request.needs_emqx4_format())
 }
 
 /// Returns a page of the clients that pass a filter.
@@ -303,11 +298,9 @@ async fn clients_by_id(admin: &Admin, node: &str, ids: &[String]) -> Result<Vec<
 
 async fn kick(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.path_part("clientid");
-    losses::of_clients(admin, [request.client_id()].into()).await?.allow(request.consent())?;
-    Answer::ok_if(
-        query::change_client(admin, request.scope(), Kick(request.client_id())).await?,
-        Refusal::no_client(&id),
-    )
+    losses::of_clients(admin, [request.client_id()].into()).await?.allow(request.consent)?;
+    let is_kicked = query::change_client(admin, request.scope(), Kick(request.client_id())).await?;
+    Answer::ok_if(is_kicked, Refusal::no_client(&id))
 }
 
 fn select_by_id_or_username(id: Option<String>, username: Option<String>) -> ClientSelector {
@@ -316,10 +309,6 @@ fn select_by_id_or_username(id: Option<String>, username: Option<String>) -> Cli
         (None, Some(name)) => ClientSelector::Matching(Arc::new(move |client| client.identity.username == Some(&name))),
         (None, None) => ClientSelector::All,
     }
-}
-
-fn select_by_filter(filter: ClientFilter) -> ClientSelector {
-    ClientSelector::Matching(Arc::new(move |client| filter.matches(client)))
 }
 
 async fn local_clients(node: &Node, chosen: ClientSelector, part: ListRange) -> ListSlice<Client> {
@@ -331,24 +320,13 @@ async fn local_clients(node: &Node, chosen: ClientSelector, part: ListRange) -> 
     ListSlice::new(clients, selected.count, part)
 }
 
-async fn local_clients_by_id(node: &Node, ids: Vec<String>, part: ListRange) -> ListSlice<Client> {
-    let ids = ids.into_iter().take(STEP).map(Arc::from).collect();
-    let clients = read_clients(node, ids).await;
-    let count = clients.len();
-    ListSlice::new(clients.into_iter().skip(part.skip).take(part.limit).collect(), count, part)
-}
-
 /// Returns the clients with these ids, sorted by id.
 async fn read_clients(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Client> {
-    let infos = node.client_details(ids);
-    let settings = node.settings();
-    let mut clients: Vec<Client> = infos
-        .await
-        .into_iter()
-        .map(|(info, transport, denials)| {
-            client_json(node.name(), with_zone_limits(info, &settings.zones), transport, denials)
-        })
-        .collect();
+    let (infos, settings) = (node.client_details(ids).await, node.settings());
+    let client = |(info, transport, denials)| {
+        client_json(node.name(), with_zone_limits(info, &settings.zones), transport, denials)
+    };
+    let mut clients = Vec::from_iter(infos.into_iter().map(client));
     clients.sort_by(|a, b| a.clientid.cmp(&b.clientid));
     clients
 }

@@ -326,7 +326,7 @@ async fn discovery_state(admin: &Admin, answer: Option<DiscoveryAnswer>) -> Resu
 }
 
 async fn doctor(admin: &Admin, request: Request) -> Result<Answer> {
-    let target = request.query("node").filter(|word| !word.is_empty());
+    let target = request.filled_query("node");
     let target = target.map(|word| full_node_name(word, admin.node.name()));
     Answer::data(&examine(admin, target).await)
 }
@@ -397,7 +397,7 @@ fn membership_refusal(cause: Cause, other: Option<&str>) -> Refusal {
 /// Returns the API error for an internal failure of a node, for instance of its disk.
 fn node_failure(other: Option<&str>) -> Refusal {
     let message = format!("{} could not do it", other.unwrap_or("this node"));
-    Refusal { node: other.map(str::to_owned), ..Refusal::new(Code::Unknown, "failed", message) }
+    Refusal { node: other.map(str::to_owned), ..Refusal::failed(message) }
 }
 
 #[cfg(test)]

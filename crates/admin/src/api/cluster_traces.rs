@@ -10,13 +10,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::IntoResponse;
 use management::Admin;
 use management::access::records;
 use management::access::tenant_state::check_tenant;
 use management::refusal::run_blocking;
-use management::traces::files::{cluster_traces, file_name, flat_name, now_secs, trace_dir, update_trace_files};
+use management::traces::files::{cluster_traces, file_name, flat_name, trace_dir, update_trace_files};
 use management::traces::{ClusterTrace, TRACES};
 use mqtt::tenant;
+use platform::Clock;
 use platform::format::{read_seconds, rfc3339};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -186,7 +189,7 @@ fn find_trace(admin: &Admin, request: &Request) -> Result<(String, ClusterTrace)
 }
 
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
-    let (files, now) = (query::ask_scope(admin, Scope::Cluster, ListFiles).await?, now_secs());
+    let (files, now) = (query::ask_scope(admin, Scope::Cluster, ListFiles).await?, Clock::epoch_secs());
     let mut traces: Vec<_> = traces_in(admin, &request.namespace).into_iter().collect();
     traces.sort_by_key(|(_, trace)| std::cmp::Reverse(trace.start_at));
     let json = |(name, trace): (String, ClusterTrace)| {
@@ -202,11 +205,11 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
             name,
         }
     };
-    Answer::data(&traces.into_iter().map(json).collect::<Vec<_>>())
+    Answer::items(traces.into_iter().map(json))
 }
 
 async fn start(admin: &Admin, request: Request) -> Result<Answer> {
-    let (name, trace) = parse_new_trace(&request.body()?, now_secs())?;
+    let (name, trace) = parse_new_trace(&request.body()?, Clock::epoch_secs())?;
     let _turn = TURN.lock().await;
     let mut known = traces_in(admin, &request.namespace);
     known.retain(|name, _| !tenant::is_reserved(name));
@@ -232,7 +235,7 @@ async fn start(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 fn check_trace_of_tenant(admin: &Admin, name: &str, trace: &ClusterTrace) -> std::result::Result<(), String> {
-    let now = now_secs();
+    let now = Clock::epoch_secs();
     if name.len() > TENANT_NAME_BYTES_MAX || trace.subject.len() > TENANT_SUBJECT_BYTES_MAX {
         return Err(format!("a name may have {TENANT_NAME_BYTES_MAX} bytes, and a subject {TENANT_SUBJECT_BYTES_MAX}"));
     }
@@ -304,9 +307,8 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn delete_all(admin: &Admin, request: Request) -> Result<Answer> {
-    let all: Vec<_> =
-        traces_in(admin, &request.namespace).into_keys().map(|name| (request.namespace.qualify(&name), None)).collect();
-    write_traces(admin, all).await?;
+    let names = traces_in(admin, &request.namespace).into_keys();
+    write_traces(admin, names.map(|name| (request.namespace.qualify(&name), None)).collect()).await?;
     Answer::ok()
 }
 
@@ -323,7 +325,7 @@ async fn detail(admin: &Admin, request: Request) -> Result<Answer> {
         let TraceFile { size, mtime, .. } = files.remove(&name)?;
         Some(FileDetail { node, size, mtime })
     };
-    Answer::data(&files.into_iter().filter_map(row).collect::<Vec<_>>())
+    Answer::items(files.into_iter().filter_map(row))
 }
 
 async fn log(admin: &Admin, request: Request) -> Result<Answer> {
@@ -345,9 +347,10 @@ async fn log(admin: &Admin, request: Request) -> Result<Answer> {
 async fn download(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
     let (name, _) = find_trace(admin, &request)?;
     let files = query::ask_scope(admin, Scope::Cluster, ListFiles).await?;
-    let archive_name = format!("{}.zip", flat_name(&request.path_part("name")));
+    let disposition = format!("attachment; filename=\"{}.zip\"", flat_name(&request.path_part("name")));
     let busy = || trace_refusal("BUSY", "other downloads are under way: try again later");
-    let permit = request.is_tenant_account.then(|| TENANT_DOWNLOADS.try_acquire()).transpose().map_err(|_| busy())?;
+    let permit =
+        request.namespace.is_by_tenant().then(|| TENANT_DOWNLOADS.try_acquire()).transpose().map_err(|_| busy())?;
     let admin = admin.clone();
     let body = stream_archive(move |writer| {
         let _permit = permit;
@@ -368,8 +371,8 @@ async fn download(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
         }
         Ok(())
     });
-    let body = body.ok_or_else(busy)?;
-    Ok(Answer::Archive(archive_name, body))
+    let headers = [(CONTENT_TYPE, "application/zip"), (CONTENT_DISPOSITION, &disposition)];
+    Ok(Answer::File((headers, body.ok_or_else(busy)?).into_response()))
 }
 
 /// Starts and stops packet traces on time, and applies changes from other nodes. Also ends an expired message trace.
@@ -435,8 +438,8 @@ mod tests {
     #[test]
     fn faults_have_the_words_and_messages_of_4_4() {
         let refused = |body: Value| {
-            let refusal =
-                parse_new_trace(&NewTrace::deserialize(body).expect("an object"), now_secs()).expect_err("a fault");
+            let refusal = parse_new_trace(&NewTrace::deserialize(body).expect("an object"), Clock::epoch_secs())
+                .expect_err("a fault");
             (refusal.error, refusal.message)
         };
         let trace = |changes: Value| {

@@ -33,7 +33,7 @@ query_table! {
 
 /// The load of a node, and its role in evacuations and rebalances.
 #[derive(Serialize, Deserialize)]
-pub(super) struct NodeLoadReport {
+pub struct NodeLoadReport {
     pub load: Load,
     pub is_open: bool,
     pub as_donor: Option<Progress>,
@@ -169,6 +169,6 @@ async fn handle_rebalance_round(admin: &Admin, id: u64, order: DonorInstructions
 
 /// Queries the nodes, and returns the reply of each; `None` for a node that has not answered.
 async fn query_nodes<Q: Query>(admin: &Admin, nodes: &[String], query: Q) -> Vec<Option<Q::Reply>> {
-    let outcomes = query::query_nodes_outcomes(admin, nodes.to_vec(), query::TIMEOUT, query).await;
-    outcomes.into_iter().map(|(_, outcome)| outcome?.ok()).collect()
+    let outcomes = query::query_nodes(admin, nodes, query::TIMEOUT, query).await;
+    outcomes.into_iter().map(|(_, reply)| reply).collect()
 }

@@ -126,7 +126,7 @@ async fn export_tenant(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn files(admin: &Admin, _: Request) -> Result<Answer> {
-    Answer::data(&files_of_cluster(admin).await?.into_iter().map(|(_, file)| file).collect::<Vec<_>>())
+    Answer::items(files_of_cluster(admin).await?.into_iter().map(|(_, file)| file))
 }
 
 /// Returns the export files of all running nodes, the oldest first, each with its time in seconds since 1970.
@@ -160,11 +160,8 @@ pub async fn delete_file_of_node(admin: &Admin, node: &str, filename: String) ->
 }
 
 async fn ask_node<Q: Query>(admin: &Admin, node: &str, limit: Duration, query: Q) -> Result<Q::Reply> {
-    if node == admin.node.name() {
-        return Ok(query.reply(admin).await);
-    }
-    let reply = query::send(&admin.node, node, limit, &query).await.and_then(|reply| reply.ok());
-    reply.ok_or_else(|| Refusal::new(Code::Unnumbered, "no_existent_node", format!("{node} does not answer")))
+    let reply = query::ask_one_within(admin, Scope::Node(node.to_owned()), limit, query).await;
+    reply.map_err(|_| Refusal::new(Code::Unnumbered, "no_existent_node", format!("{node} does not answer")))
 }
 
 async fn local_part(admin: &Admin, filename: String, offset: u64) -> Option<String> {
@@ -209,7 +206,7 @@ async fn read(admin: &Admin, request: Request) -> Result<Answer> {
 fn raw_body(request: &Request) -> Source {
     match request.large_body.clone() {
         Some(LargeBody(file)) => Box::new(file),
-        None => Box::new(Cursor::new(request.bytes().to_vec())),
+        None => Box::new(Cursor::new(request.bytes.to_vec())),
     }
 }
 
@@ -255,7 +252,7 @@ async fn import(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
     let mut body = raw_body(&request);
     let Envelope { fields, file, body } = if admin.transfer.exports.has_archives && is_archive(&mut body) {
         Envelope { fields: Map::new(), file: None, body }
-    } else if let Some(why) = foreign_file::describe_actual_format(request.bytes(), ExpectedFormat::Export)
+    } else if let Some(why) = foreign_file::describe_actual_format(&request.bytes, ExpectedFormat::Export)
         && request.body::<Map<String, Value>>().is_err()
     {
         return Ok(Answer::Text(StatusCode::BAD_REQUEST, format!("Bad Request: {why}")));

@@ -11,6 +11,7 @@ use management::rule_engine::risk::{AtRisk, Threat};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use self::DeadLetterOwner::{Bridge, Buffer, Rule, WebHook};
 use super::{bridges, rules};
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
@@ -23,22 +24,22 @@ const INSPECTED: usize = 50;
 const WEB_HOOK: &str = "web_hook";
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/buffers/{name}/dead_letters" list(DeadLetterOwner::Buffer), "Lists the refused records of a buffer, the newest of each node first." -> Listing<RefusedRecord>;
-    POST "/api/v4/buffers/{name}/dead_letters/resend" resend(DeadLetterOwner::Buffer), "Sends all refused records of a buffer again." -> DeadLetterCount;
-    POST "/api/v4/buffers/{name}/dead_letters/skip" skip(DeadLetterOwner::Buffer), "Turns the oldest waiting record of a buffer into a dead letter." -> DeadLetterCount;
-    DELETE "/api/v4/buffers/{name}/dead_letters" delete(DeadLetterOwner::Buffer), "Deletes all refused records of a buffer. It needs yes=true." -> DeadLetterCount;
-    GET "/api/v4/rules/{id}/dead_letters" list(DeadLetterOwner::Rule), "Lists the dead letters of all buffers of a rule." -> Listing<RefusedRecord>;
-    POST "/api/v4/rules/{id}/dead_letters/resend" resend(DeadLetterOwner::Rule), "Sends the refused records of a rule again." -> DeadLetterCount;
-    POST "/api/v4/rules/{id}/dead_letters/skip" skip(DeadLetterOwner::Rule), "Turns the oldest waiting record of a rule into a dead letter." -> DeadLetterCount;
-    DELETE "/api/v4/rules/{id}/dead_letters" delete(DeadLetterOwner::Rule), "Deletes the refused records of a rule. It needs yes=true." -> DeadLetterCount;
-    GET "/api/v4/web_hook/dead_letters" list(DeadLetterOwner::WebHook), "Lists the dead letters of the buffer web_hook, with their whole bodies." -> Listing<RefusedRecord>;
-    POST "/api/v4/web_hook/dead_letters/resend" resend(DeadLetterOwner::WebHook), "Posts the refused events again." -> Done;
-    POST "/api/v4/web_hook/dead_letters/skip" skip(DeadLetterOwner::WebHook), "Turns the oldest waiting event into a dead letter." -> DeadLetterCount;
-    DELETE "/api/v4/web_hook/dead_letters" delete(DeadLetterOwner::WebHook), "Deletes the refused events. It needs yes=true." -> Done;
-    GET "/api/v4/nodes/{node}/bridges/{name}/dead_letters" list(DeadLetterOwner::Bridge), "Lists the dead letters of the buffer bridge:NAME on one node." -> Listing<RefusedRecord>;
-    POST "/api/v4/nodes/{node}/bridges/{name}/dead_letters/resend" resend(DeadLetterOwner::Bridge), "Queues the refused messages again." -> Done;
-    POST "/api/v4/nodes/{node}/bridges/{name}/dead_letters/skip" skip(DeadLetterOwner::Bridge), "Turns the oldest waiting message into a dead letter." -> DeadLetterCount;
-    DELETE "/api/v4/nodes/{node}/bridges/{name}/dead_letters" delete(DeadLetterOwner::Bridge), "Deletes the refused messages. It needs yes=true." -> Done;
+    GET "/api/v4/buffers/{name}/dead_letters" list(Buffer), "Lists the refused records of a buffer, the newest of each node first." -> Listing<RefusedRecord>;
+    POST "/api/v4/buffers/{name}/dead_letters/resend" resend(Buffer), "Sends all refused records of a buffer again." -> DeadLetterCount;
+    POST "/api/v4/buffers/{name}/dead_letters/skip" skip(Buffer), "Turns the oldest waiting record of a buffer into a dead letter." -> DeadLetterCount;
+    DELETE "/api/v4/buffers/{name}/dead_letters" delete(Buffer), "Deletes all refused records of a buffer. It needs yes=true." -> DeadLetterCount;
+    GET "/api/v4/rules/{id}/dead_letters" list(Rule), "Lists the dead letters of all buffers of a rule." -> Listing<RefusedRecord>;
+    POST "/api/v4/rules/{id}/dead_letters/resend" resend(Rule), "Sends the refused records of a rule again." -> DeadLetterCount;
+    POST "/api/v4/rules/{id}/dead_letters/skip" skip(Rule), "Turns the oldest waiting record of a rule into a dead letter." -> DeadLetterCount;
+    DELETE "/api/v4/rules/{id}/dead_letters" delete(Rule), "Deletes the refused records of a rule. It needs yes=true." -> DeadLetterCount;
+    GET "/api/v4/web_hook/dead_letters" list(WebHook), "Lists the dead letters of the buffer web_hook, with their whole bodies." -> Listing<RefusedRecord>;
+    POST "/api/v4/web_hook/dead_letters/resend" resend(WebHook), "Posts the refused events again." -> Done;
+    POST "/api/v4/web_hook/dead_letters/skip" skip(WebHook), "Turns the oldest waiting event into a dead letter." -> DeadLetterCount;
+    DELETE "/api/v4/web_hook/dead_letters" delete(WebHook), "Deletes the refused events. It needs yes=true." -> Done;
+    GET "/api/v4/nodes/{node}/bridges/{name}/dead_letters" list(Bridge), "Lists the dead letters of the buffer bridge:NAME on one node." -> Listing<RefusedRecord>;
+    POST "/api/v4/nodes/{node}/bridges/{name}/dead_letters/resend" resend(Bridge), "Queues the refused messages again." -> Done;
+    POST "/api/v4/nodes/{node}/bridges/{name}/dead_letters/skip" skip(Bridge), "Turns the oldest waiting message into a dead letter." -> DeadLetterCount;
+    DELETE "/api/v4/nodes/{node}/bridges/{name}/dead_letters" delete(Bridge), "Deletes the refused messages. It needs yes=true." -> Done;
 };
 
 query_table! {
@@ -56,7 +57,7 @@ query_table! {
 }
 
 /// The kind of object whose dead letters a request path names.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum DeadLetterOwner {
     Buffer,
     Rule,
@@ -71,7 +72,7 @@ type Queues = Vec<(String, Queue)>;
 type ChangedCount = std::result::Result<usize, String>;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
-pub(super) struct RefusedRecord {
+pub struct RefusedRecord {
     node: String,
     /// The id of the action. The web hook, bridges and a message on which the SQL has failed have none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -99,105 +100,100 @@ struct DeadLetterCount {
     warning: Option<String>,
 }
 
-impl DeadLetterOwner {
-    /// Returns the nodes to query for a request, and the id of its rule or the name of its buffer.
-    async fn resolve_request(self, admin: &Admin, request: &Request) -> Result<(Scope, String)> {
-        Ok(match self {
-            DeadLetterOwner::Buffer => {
-                let name = request.path_part("name");
-                management::rule_engine::buffers::find_buffer(admin, &name).await?;
-                (Scope::Cluster, name)
-            }
-            DeadLetterOwner::Rule => {
+/// The buffers that a request is about.
+struct Selection {
+    owner: DeadLetterOwner,
+    nodes: Scope,
+    /// The id of the rule, or the name of the buffer.
+    name: String,
+}
+
+impl Selection {
+    async fn new(admin: &Admin, owner: DeadLetterOwner, request: &Request) -> Result<Selection> {
+        let (mut nodes, mut name) = (Scope::Cluster, request.path_part("name"));
+        match owner {
+            Buffer => drop(management::rule_engine::buffers::find_buffer(admin, &name).await?),
+            Rule => {
                 let (id, tables) = (request.path_part("id"), admin.rules.lock().await?);
                 let has_buffers = tables.rules.by_id.contains_key(&id) || tables.retired().any(|it| it.rule.id == id);
-                (Scope::Cluster, has_buffers.then_some(id).ok_or_else(rules::not_found)?)
+                name = has_buffers.then_some(id).ok_or_else(rules::not_found)?;
             }
-            DeadLetterOwner::WebHook => (Scope::Cluster, WEB_HOOK.to_owned()),
-            DeadLetterOwner::Bridge => {
-                (request.single_node_scope(), format!("bridge:{}", bridges::find_bridge(admin, request).await?.name))
+            WebHook => name = WEB_HOOK.to_owned(),
+            Bridge => {
+                bridges::find_bridge(admin, request).await?;
+                (nodes, name) = (request.single_node_scope(), format!("bridge:{name}"));
             }
-        })
+        }
+        Ok(Selection { owner, nodes, name })
     }
 
-    fn answer_with_count(self, replies: Vec<(String, ChangedCount)>, warning: Option<String>) -> Result<Answer> {
-        let count = replies.into_iter().map(|(_, count)| count).sum::<ChangedCount>().map_err(Refusal::no_quorum)?;
-        match self {
-            DeadLetterOwner::Buffer | DeadLetterOwner::Rule => Answer::data(&DeadLetterCount { count, warning }),
-            DeadLetterOwner::WebHook | DeadLetterOwner::Bridge => Answer::ok(),
+    async fn page(&self, admin: &Admin, page: Page) -> Result<Listing<RefusedRecord>> {
+        let (nodes, name) = (self.nodes.clone(), || self.name.clone());
+        match self.owner {
+            Rule => paging::collect_page(admin, nodes, page, |part| List(name(), part)).await,
+            WebHook => paging::collect_page(admin, nodes, page, ListOfWebHook).await,
+            Buffer | Bridge => paging::collect_page(admin, nodes, page, |part| ListOfBuffer(name(), part)).await,
         }
+    }
+
+    async fn find_warning(&self, admin: &Admin) -> Option<String> {
+        let page = |page| self.page(admin, Page { page, limit: INSPECTED });
+        let Listing { mut items, count } = page(1).await.ok()?;
+        if count > INSPECTED {
+            items.extend(page(count.div_ceil(INSPECTED)).await.ok()?.items);
+        }
+        items.into_iter().find_map(|letter| letter.warning)
     }
 }
 
-async fn list(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Result<Answer> {
-    let ((nodes, name), page) = (holder.resolve_request(admin, &request).await?, request.page()?);
-    match holder {
-        DeadLetterOwner::Rule => {
-            Answer::list(&paging::collect_page(admin, nodes, page, |part| List(name.clone(), part)).await?, page)
-        }
-        DeadLetterOwner::WebHook => {
-            Answer::cluster_list(&paging::collect_page(admin, nodes, page, ListOfWebHook).await?, page)
-        }
-        DeadLetterOwner::Buffer | DeadLetterOwner::Bridge => Answer::list(
-            &paging::collect_page(admin, nodes, page, |part| ListOfBuffer(name.clone(), part)).await?,
-            page,
-        ),
-    }
+async fn list(admin: &Admin, owner: DeadLetterOwner, request: Request) -> Result<Answer> {
+    let (selection, page) = (Selection::new(admin, owner, &request).await?, request.page()?);
+    let listing = selection.page(admin, page).await?;
+    if owner == WebHook { Answer::cluster_list(&listing, page) } else { Answer::list(&listing, page) }
 }
 
-async fn resend(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Result<Answer> {
-    let (nodes, name) = holder.resolve_request(admin, &request).await?;
-    let warning = find_warning(admin, holder, &name).await;
-    let replies = match holder {
-        DeadLetterOwner::Rule => query::ask_scope(admin, nodes, Resend(name)).await?,
-        _ => query::ask_scope(admin, nodes, ResendOfBuffer(name)).await?,
+async fn resend(admin: &Admin, owner: DeadLetterOwner, request: Request) -> Result<Answer> {
+    let selection = Selection::new(admin, owner, &request).await?;
+    let warning = if matches!(owner, Buffer | Rule) { selection.find_warning(admin).await } else { None };
+    let replies = match owner {
+        Rule => query::ask_scope(admin, selection.nodes, Resend(selection.name)).await?,
+        _ => query::ask_scope(admin, selection.nodes, ResendOfBuffer(selection.name)).await?,
     };
-    holder.answer_with_count(replies, warning)
+    answer_with_count(owner, replies, warning)
 }
 
-async fn find_warning(admin: &Admin, holder: DeadLetterOwner, name: &str) -> Option<String> {
-    let read = async |page| {
-        let (page, name) = (Page { page, limit: INSPECTED }, || name.to_owned());
-        match holder {
-            DeadLetterOwner::Rule => {
-                paging::collect_page(admin, Scope::Cluster, page, |part| List(name(), part)).await.ok()
-            }
-            DeadLetterOwner::Buffer => {
-                paging::collect_page(admin, Scope::Cluster, page, |part| ListOfBuffer(name(), part)).await.ok()
-            }
-            DeadLetterOwner::WebHook | DeadLetterOwner::Bridge => None,
-        }
-    };
-    let newest = read(1).await?;
-    let oldest =
-        if newest.count > INSPECTED { read(newest.count.div_ceil(INSPECTED)).await?.items } else { Vec::new() };
-    newest.items.into_iter().chain(oldest).find_map(|letter| letter.warning)
-}
-
-async fn delete(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Result<Answer> {
-    let (nodes, name) = holder.resolve_request(admin, &request).await?;
-    let buffers = match holder {
-        DeadLetterOwner::Rule => Vec::from_iter(queues_of_rule(admin, &name).into_iter().map(|(action, _)| {
+async fn delete(admin: &Admin, owner: DeadLetterOwner, request: Request) -> Result<Answer> {
+    let Selection { nodes, name, .. } = Selection::new(admin, owner, &request).await?;
+    let buffers = match owner {
+        Rule => Vec::from_iter(queues_of_rule(admin, &name).into_iter().map(|(action, _)| {
             if action.is_empty() { format!("{SQL_BUFFER}{name}") } else { format!("{name}/{action}") }
         })),
         _ => vec![name.clone()],
     };
     let at_risk = |buffer| AtRisk { buffer, threat: Threat::DeletionOfLetters, is_replicated: true };
-    backlog::losses(admin, &Vec::from_iter(buffers.into_iter().map(at_risk))).await?.allow(request.consent())?;
-    let replies = match holder {
-        DeadLetterOwner::Rule => query::ask_scope(admin, nodes, Delete(name)).await?,
+    backlog::losses(admin, &Vec::from_iter(buffers.into_iter().map(at_risk))).await?.allow(request.consent)?;
+    let replies = match owner {
+        Rule => query::ask_scope(admin, nodes, Delete(name)).await?,
         _ => query::ask_scope(admin, nodes, DeleteOfBuffer(name)).await?,
     };
-    holder.answer_with_count(replies, None)
+    answer_with_count(owner, replies, None)
+}
+
+fn answer_with_count(
+    owner: DeadLetterOwner,
+    replies: Vec<(String, ChangedCount)>,
+    warning: Option<String>,
+) -> Result<Answer> {
+    let count = replies.into_iter().map(|(_, count)| count).sum::<ChangedCount>().map_err(Refusal::no_quorum)?;
+    if matches!(owner, Buffer | Rule) { Answer::data(&DeadLetterCount { count, warning }) } else { Answer::ok() }
 }
 
 /// Turns the oldest waiting record of all nodes and actions into a dead letter. Only one, as the others may be valid.
-async fn skip(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Result<Answer> {
-    let ((nodes, name), is_rule) =
-        (holder.resolve_request(admin, &request).await?, matches!(holder, DeadLetterOwner::Rule));
-    let ages = query::ask_scope(admin, nodes, HeadAge(name.clone(), is_rule)).await?;
+async fn skip(admin: &Admin, owner: DeadLetterOwner, request: Request) -> Result<Answer> {
+    let Selection { nodes, name, .. } = Selection::new(admin, owner, &request).await?;
+    let ages = query::ask_scope(admin, nodes, HeadAge(name.clone(), owner == Rule)).await?;
     let has_skipped = match ages.into_iter().filter_map(|(node, age_ms)| Some((age_ms?, node))).max() {
-        Some((_, node)) => query::ask_one(admin, Scope::Node(node), SkipHead(name, is_rule)).await?,
+        Some((_, node)) => query::ask_one(admin, Scope::Node(node), SkipHead(name, owner == Rule)).await?,
         None => false,
     };
     Answer::data(&DeadLetterCount { count: has_skipped.into(), warning: None })
@@ -206,10 +202,8 @@ async fn skip(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Resul
 /// Among the queues of a rule or buffer, returns the queue whose first record is the oldest, and the age of that record.
 async fn queue_with_oldest_record(admin: &Admin, name: &str, is_rule: bool) -> Option<(u64, Queue)> {
     let queues = if is_rule { queues_of_rule(admin, name) } else { queues_by_name(admin, name).await };
-    queues
-        .into_iter()
-        .filter_map(|(_, queue)| Some((queue.oldest_record_age_ms()?, queue)))
-        .max_by_key(|(age_ms, _)| *age_ms)
+    let aged = queues.into_iter().filter_map(|(_, queue)| Some((queue.oldest_record_age_ms()?, queue)));
+    aged.max_by_key(|(age_ms, _)| *age_ms)
 }
 
 fn queues_of_rule(admin: &Admin, rule: &str) -> Queues {
@@ -261,20 +255,12 @@ async fn local_dead_letters(
         count += all;
     }
     let items = page.into_iter().map(|(letter, action, queue)| {
-        let DeadLetter { id, time, error, record } = letter;
-        let shown = queue.describe(&record);
+        let shown = queue.describe(&letter.record);
         let [target, payload] = ["target", "payload"]
             .map(|name| shown[name].as_str().unwrap_or_default().chars().take(chars_max).collect());
-        RefusedRecord {
-            node: admin.node.name().to_owned(),
-            action: action.clone(),
-            id,
-            time: time.0,
-            error,
-            target,
-            payload,
-            warning: shown["warning"].as_str().map(str::to_owned),
-        }
+        let (node, warning) = (admin.node.name().to_owned(), shown["warning"].as_str().map(str::to_owned));
+        let DeadLetter { id, time, error, .. } = letter;
+        RefusedRecord { node, action: action.clone(), id, time: time.0, error, target, payload, warning }
     });
     ListSlice::new(items.collect(), count, part)
 }

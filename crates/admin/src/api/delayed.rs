@@ -17,10 +17,11 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "Delayed" ListDelayed(part: ListRange) -> ListSlice<DelayedMessage> = |admin| local_delayed(&admin.node, &Namespace::PLATFORM, part).await;
     "DelayedOfTenant1" ListWithin(namespace: Namespace, part: ListRange) -> ListSlice<DelayedMessage> = |admin| local_delayed(&admin.node, &namespace, part).await;
-    "DeleteDelayed" DeleteDelayed(key: String) -> bool = |admin| delete_local_delayed(&admin.node, &Namespace::PLATFORM, &key).await;
     "DeleteDelayedOfTenant1" DeleteWithin(namespace: Namespace, key: String) -> bool = |admin| delete_local_delayed(&admin.node, &namespace, &key).await;
+    /// Only a node of 0.6 sends this query and the next one.
+    "Delayed" ListDelayed(part: ListRange) -> ListSlice<DelayedMessage> = |admin| local_delayed(&admin.node, &Namespace::PLATFORM, part).await;
+    "DeleteDelayed" DeleteDelayed(key: String) -> bool = |admin| delete_local_delayed(&admin.node, &Namespace::PLATFORM, &key).await;
 }
 
 /// `GET /delayed`.
@@ -49,22 +50,15 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
 
 /// Returns a page of the delayed messages of all running nodes.
 pub async fn collect(admin: &Admin, namespace: &Namespace, page: Page) -> Result<Listing<DelayedMessage>> {
-    if namespace.is_platform() {
-        paging::collect_page(admin, Scope::Cluster, page, ListDelayed).await
-    } else {
-        paging::collect_page(admin, Scope::Cluster, page, |part| ListWithin(namespace.clone(), part)).await
-    }
+    paging::collect_page(admin, Scope::Cluster, page, |part| ListWithin(namespace.clone(), part)).await
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.path_part("id");
     let unknown = Refusal::not_found(format!("there is no delayed message {id}"));
     let Some((key, node)) = id.split_once('@') else { return Err(unknown) };
-    let is_deleted = if request.namespace.is_platform() {
-        query::change_client(admin, Scope::Node(node.into()), DeleteDelayed(key.into())).await?
-    } else {
-        query::change_client(admin, Scope::Node(node.into()), DeleteWithin(request.namespace, key.into())).await?
-    };
+    let query = DeleteWithin(request.namespace, key.into());
+    let is_deleted = query::change_client(admin, Scope::Node(node.into()), query).await?;
     Answer::ok_if(is_deleted, unknown)
 }
 

@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use management::Admin;
-use management::exposures;
+use management::{Admin, exposures};
 use node::Node;
 use node::doctor::{Finding, Verdict};
 use node::status::{GroupStatus, ReplicaStatus};
 use platform::format::size;
 
-use super::health::{ALARMS_LIMIT, NO_ANSWER, Problem, active_alarms, problems};
+use super::health::{ALARMS_LIMIT, NO_ANSWER, active_alarms, problems};
 
 /// Number of members from which twelve session groups cost less than one.
 const DIVIDE_FROM: usize = 5;
@@ -29,8 +28,16 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
         }
     };
     let mut findings = admin.node.diagnose_connections(targets.clone()).await;
-    findings.extend(missing_lane_findings(admin, &targets).await);
-    findings.extend(duplicate_node_findings(admin, targets).await);
+    for node in admin.node.members_without_lane().await.into_iter().filter(|node| targets.contains(node)) {
+        let found = "messages for it wait: neither node can connect to the other";
+        let advice = "mend what is wrong above, or run the doctor over there: one direction is enough";
+        findings.push(finding(&node, "messages", Verdict::Wrong, found, advice));
+    }
+    for node in admin.node.duplicate_members(targets).await {
+        let found = "two processes run as this member, and the one that was started first is refused";
+        let advice = "was its data directory copied? Stop one of them";
+        findings.push(finding(&node, "process", Verdict::Wrong, found, advice));
+    }
     findings.extend(discovery_finding(admin).await);
     if let Some(replica) = admin.node.stored_sessions().await.and_then(|stored| stored.replica) {
         let members = admin.node.cluster_status().await;
@@ -40,11 +47,8 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
         let cores = running.iter().filter(|details| !details.is_replicant).count();
         let wanted = admin.node.settings().broker.session_replicas;
         findings.extend(role_finding(admin.node.name(), cores, running.len(), wanted));
-        findings.extend(session_findings(
-            admin.node.name(),
-            &replica,
-            members.running_nodes.len() + members.stopped_nodes.len(),
-        ));
+        let size = members.running_nodes.len() + members.stopped_nodes.len();
+        findings.extend(session_findings(admin.node.name(), &replica, size));
     }
     let (problems, warnings, keys) = tokio::join!(
         problem_findings(admin),
@@ -53,6 +57,10 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
     );
     findings.extend(problems.into_iter().chain(warnings).chain(keys));
     findings
+}
+
+fn finding(node: &str, check: &str, result: Verdict, found: &str, advice: &str) -> Finding {
+    Finding { node: node.into(), check: check.into(), result, found: found.into(), advice: advice.into() }
 }
 
 /// Returns the security findings of this node, even if an operator has cleared their alarms, and the alarms of the other members.
@@ -78,56 +86,16 @@ async fn problem_findings(admin: &Admin) -> Vec<Finding> {
     let mut problems = problems(admin).await;
     problems.retain(|problem| !(problem.name == NO_ANSWER && stopped.contains(&problem.node)));
     problems.sort_by(|a, b| a.node.cmp(&b.node));
-    let finding = |Problem { node, name, message, .. }| Finding {
-        node,
-        check: name,
-        result: Verdict::Wrong,
-        found: message,
-        advice: String::new(),
-    };
-    problems.into_iter().map(finding).collect()
-}
-
-/// Returns a finding for each of `nodes` that runs as two processes.
-async fn duplicate_node_findings(admin: &Admin, nodes: Vec<String>) -> Vec<Finding> {
-    let duplicates = admin.node.duplicate_members(nodes).await;
-    let finding = |node| Finding {
-        node,
-        check: "process".into(),
-        result: Verdict::Wrong,
-        found: "two processes run as this member, and the one that was started first is refused".into(),
-        advice: "was its data directory copied? Stop one of them".into(),
-    };
-    duplicates.into_iter().map(finding).collect()
-}
-
-/// Returns a finding for each of `nodes` to which this node has no data connection (lane).
-async fn missing_lane_findings(admin: &Admin, nodes: &[String]) -> Vec<Finding> {
-    let unreached = admin.node.members_without_lane().await;
-    let finding = |node| Finding {
-        node,
-        check: "messages".into(),
-        result: Verdict::Wrong,
-        found: "messages for it wait: neither node can connect to the other".into(),
-        advice: "mend what is wrong above, or run the doctor over there: one direction is enough".into(),
-    };
-    unreached.into_iter().filter(|node| nodes.contains(node)).map(finding).collect()
+    problems.iter().map(|it| finding(&it.node, &it.name, Verdict::Wrong, &it.message, "")).collect()
 }
 
 /// Returns the findings about the placement of the replicated sessions.
 fn session_findings(node: &str, replica: &ReplicaStatus, members: usize) -> Vec<Finding> {
-    let finding = |check: &str, result, found, advice: &str| Finding {
-        node: node.to_owned(),
-        check: check.into(),
-        result,
-        found,
-        advice: advice.into(),
-    };
     let rack = |groups: &str, voters: &[String]| {
         let found =
             format!("the loss of one zone would cost the quorum: {} have the same node.rack", voters.join(", "));
         let found = if groups.is_empty() { found } else { format!("Session groups {groups}: {found}") };
-        finding("zones", Verdict::Wrong, found, "run nodes in at least three zones")
+        finding(node, "zones", Verdict::Wrong, &found, "run nodes in at least three zones")
     };
     let mut by_voters: BTreeMap<&[String], Vec<String>> = BTreeMap::new();
     for group in replica.groups.iter().filter(|group| !group.vital_rack.is_empty()) {
@@ -139,12 +107,8 @@ fn session_findings(node: &str, replica: &ReplicaStatus, members: usize) -> Vec<
     }
     if replica.groups.is_empty() && replica.division.is_none() && members >= DIVIDE_FROM {
         let found = format!("each of the {members} nodes stores all persistent sessions, so more nodes carry no more");
-        findings.push(finding(
-            "session groups",
-            Verdict::Advice,
-            found,
-            "`flockmq durable divide` spreads them over the nodes, and cannot be undone",
-        ));
+        let advice = "`flockmq durable divide` spreads them over the nodes, and cannot be undone";
+        findings.push(finding(node, "session groups", Verdict::Advice, &found, advice));
     }
     findings
 }
@@ -155,8 +119,7 @@ fn role_finding(node: &str, cores: usize, running: usize, wanted: usize) -> Opti
         "only {cores} of the {running} running nodes may vote, but persistent sessions should have {wanted} copies"
     );
     let advice = "run more nodes with node.role = core: replicants do not vote";
-    let (node, check, advice) = (node.to_owned(), "node roles".into(), advice.into());
-    (cores < wanted.min(running)).then_some(Finding { node, check, result: Verdict::Warning, found, advice })
+    (cores < wanted.min(running)).then(|| finding(node, "node roles", Verdict::Warning, &found, advice))
 }
 
 /// Returns a warning if `limit` seconds are too few for one of the `running` nodes to get all groups that it lacks.
@@ -172,8 +135,7 @@ fn stop_time_finding(node: &str, groups: &[GroupStatus], running: &[String], lim
         size(bytes)
     );
     let advice = "raise node.stop_timeout (in the Helm chart: terminationGracePeriodSeconds), or remove nodes with `flockmq cluster leave`";
-    let (node, check, advice) = (node.to_owned(), "session groups".into(), advice.into());
-    (needed > limit).then_some(Finding { node, check, result: Verdict::Warning, found, advice })
+    (needed > limit).then(|| finding(node, "session groups", Verdict::Warning, &found, advice))
 }
 
 /// Returns a finding about the state of automatic discovery. `None` if nodes are joined manually.
@@ -211,8 +173,7 @@ async fn discovery_finding(admin: &Admin) -> Option<Finding> {
             }
         }
     };
-    let (node, check, advice) = (admin.node.name().to_owned(), "discovery".into(), advice.into());
-    Some(Finding { node, check, result, found, advice })
+    Some(finding(admin.node.name(), "discovery", result, &found, advice))
 }
 
 /// The setting `cluster.discovery`.

@@ -89,7 +89,7 @@ async fn availability(admin: &Admin, _: Request) -> Result<Answer> {
 }
 
 async fn status(admin: &Admin, request: Request) -> Result<Answer> {
-    let report = ask_node(admin, &request, query::TIMEOUT, ReadReport).await?;
+    let report = query::ask_one(admin, request.single_node_scope(), ReadReport).await.map_err(bad_request)?;
     answer_without_envelope(match report.as_donor {
         Some(progress) => Status::Enabled { process: progress.process_name().into(), progress: progress.into() },
         None => Status::Disabled,
@@ -123,25 +123,13 @@ async fn start<Q: Query<Reply = StartStopResult>>(
 }
 
 async fn change(admin: &Admin, query: impl Query<Reply = StartStopResult>, request: Request) -> Result<Answer> {
-    let changed = ask_node(admin, &request, CHANGE_LIMIT, query).await?;
-    changed.map_err(|message| {
+    let changed = query::ask_one_within(admin, request.single_node_scope(), CHANGE_LIMIT, query).await;
+    changed.map_err(bad_request)?.map_err(|message| {
         let word = [ALREADY_STARTED, NOT_STARTED, NOTHING_TO_BALANCE].into_iter().find(|word| *word == message);
         let other = if message.starts_with("invalid ") { "bad_parameter" } else { "failed" };
         Refusal::new(Code::BadRequest, word.unwrap_or(other), message)
     })?;
     Answer::data(&json!([]))
-}
-
-/// Queries the node that the request path names.
-async fn ask_node<Q: Query>(admin: &Admin, request: &Request, limit: Duration, query: Q) -> Result<Q::Reply> {
-    match query::query_scope_outcomes(admin, request.single_node_scope(), limit, query)
-        .await
-        .map_err(bad_request)?
-        .pop()
-    {
-        Some((_, Ok(reply))) => Ok(reply),
-        _ => Err(bad_request(Refusal::node_down(&request.path_part("node")))),
-    }
 }
 
 /// Sets the error code 400, which EMQX uses for all errors of these endpoints.

@@ -25,7 +25,7 @@ struct DropsOfNode {
 
 /// The messages of one reason since the start of the node.
 #[derive(Serialize, Deserialize, JsonSchema)]
-pub(super) struct DropCount {
+pub struct DropCount {
     /// A word, such as `queue_full`.
     reason: String,
     /// The words that follow "12 messages".
@@ -49,7 +49,7 @@ struct DropShare {
 
 async fn drops(admin: &Admin, request: Request) -> Result<Answer> {
     let all = query::ask_scope(admin, request.scope(), ReadDrops).await?.into_iter();
-    Answer::from_all_nodes(&all.map(|(node, drops)| DropsOfNode { node, drops }).collect::<Vec<_>>())
+    Answer::from_all_nodes(all.map(|(node, drops)| DropsOfNode { node, drops }))
 }
 
 async fn local_drops(admin: &Admin) -> Vec<DropCount> {

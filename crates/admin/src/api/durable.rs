@@ -62,7 +62,7 @@ pub struct NodeDurable {
 
 async fn durable_sessions(admin: &Admin, _: Request) -> Result<Answer> {
     let all = query::ask_scope(admin, Scope::Cluster, CountStored).await?.into_iter();
-    Answer::from_all_nodes(&all.map(|(node, sessions)| NodeDurable { node, sessions }).collect::<Vec<_>>())
+    Answer::from_all_nodes(all.map(|(node, sessions)| NodeDurable { node, sessions }))
 }
 
 async fn adopt(admin: &Admin, _: Request) -> Result<Answer> {

@@ -93,16 +93,10 @@ pub struct StepJson {
 
 impl ClientAttempt {
     fn from_request(request: &Request) -> Result<ClientAttempt> {
-        let text = |name: &str| request.query(name).filter(|text| !text.is_empty()).map(str::to_owned);
-        let missing =
-            |name: &str| Refusal::new(Code::MissingParameter, "missing_parameter", format!("missing field `{name}`"));
-        let action = match request.query("action").ok_or_else(|| missing("action"))? {
-            "connect" => AttemptedAction::Connect,
-            "publish" => AttemptedAction::Publish,
-            "subscribe" => AttemptedAction::Subscribe,
-            "receive" => AttemptedAction::Receive,
-            _ => return Err(Refusal::bad_parameter("action is connect, publish, subscribe or receive")),
-        };
+        let text = |name: &str| request.filled_query(name).map(str::to_owned);
+        let missing = |name: &str| Refusal::missing_parameter(format!("missing field `{name}`"));
+        let action = serde_json::from_value(request.query("action").ok_or_else(|| missing("action"))?.into());
+        let action = action.map_err(|_| Refusal::bad_parameter("action is connect, publish, subscribe or receive"))?;
         let topic = text("topic");
         if topic.is_none() && action != AttemptedAction::Connect {
             return Err(missing("topic"));
@@ -313,21 +307,17 @@ fn find_zone(node: &Node, name: Option<&str>) -> Arc<Zone> {
 fn explain_connect(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Vec<DecisionStep> {
     let username = attempt.username.as_deref();
     let client_id = effective_client_id(attempt, zone);
-    let mut steps = Vec::new();
-    if node.is_joining() {
-        steps.push(deny_step(DecisionSource::Node, "The node has not finished joining its cluster."));
-    }
-    if matches!(node.availability(), node::Availability::Refusing { .. }) {
-        steps
-            .push(deny_step(DecisionSource::Node, "The node gives its clients to other nodes, and takes no new ones."));
-    }
-    if node.memory_pressure() >= Pressure::Admission {
-        steps.push(deny_step(DecisionSource::Node, "The node is short of memory, and takes no new clients."));
-    }
-    if zone.needs_username && username.is_none() {
-        steps
-            .push(deny_step(DecisionSource::Zone, "enable_authn of the listener refuses clients without a user name."));
-    }
+    let is_refusing = matches!(node.availability(), node::Availability::Refusing { .. });
+    let (is_short, lacks_name) =
+        (node.memory_pressure() >= Pressure::Admission, zone.needs_username && username.is_none());
+    let obstacles = [
+        (node.is_joining(), DecisionSource::Node, "The node has not finished joining its cluster."),
+        (is_refusing, DecisionSource::Node, "The node gives its clients to other nodes, and takes no new ones."),
+        (is_short, DecisionSource::Node, "The node is short of memory, and takes no new clients."),
+        (lacks_name, DecisionSource::Zone, "enable_authn of the listener refuses clients without a user name."),
+    ];
+    let present = obstacles.into_iter().filter(|(is_present, ..)| *is_present);
+    let mut steps = Vec::from_iter(present.map(|(_, source, text)| deny_step(source, text)));
     steps.extend(explain_login(node, attempt, zone).steps);
     let connect = Connect {
         version: Version::V5,
@@ -408,10 +398,8 @@ async fn explain_subscribe(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone
     let text = plain_spelling(&attempt.topic);
     let subscribed = broker::check_filter(&text, zone);
     if !zone.exclusive_subscription && matches!(ParsedFilter::parse(&text, None), Some(ParsedFilter::Exclusive(_))) {
-        return vec![deny_step(
-            DecisionSource::Zone,
-            &format!("exclusive_subscription is off in the zone {}.", zone.name),
-        )];
+        let text = format!("exclusive_subscription is off in the zone {}.", zone.name);
+        return vec![deny_step(DecisionSource::Zone, &text)];
     }
     let mut steps = vec![zone_limits_step(subscribed.map(drop), zone)];
     if let Ok(parsed) = subscribed {
@@ -422,7 +410,7 @@ async fn explain_subscribe(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone
         if zone.enable_acl && !is_checked_at_subscribe(parsed, zone) {
             let text =
                 format!("acl_read_check is delivery in the zone {}: each message is checked instead.", zone.name);
-            steps.push(DecisionStep { source: DecisionSource::Zone, verdict: Some(Verdict::Allow), text });
+            steps.push(allow_step(text));
             // The right to the history of a stream is still checked now.
             wanted.pop();
         }
@@ -445,10 +433,8 @@ async fn explain_subscribe(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone
             acl_request(node, attempt, vec![(Operation::Receive { qos }, filter.to_owned())], zone).await;
         if !mqtt::topic::has_wildcard(filter) {
             steps.extend(node.access_control().explain_acl(query, grant).await);
-        } else if node
-            .access_control()
-            .read_rules(&query, grant.as_deref())
-            .is_some_and(|rules| !rules.allow_any_of(filter, qos))
+        } else if let Some(rules) = node.access_control().read_rules(&query, grant.as_deref())
+            && !rules.allow_any_of(filter, qos)
         {
             steps.push(deny_step(DecisionSource::Zone, "The client may read no topic of this shared filter."));
         }
@@ -470,7 +456,7 @@ async fn explain_receive(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>)
     }
     if zone.enable_acl && zone.acl_read_check == config::ReadCheck::Subscribe {
         let text = format!("acl_read_check is subscribe in the zone {}: only subscriptions are checked.", zone.name);
-        return vec![DecisionStep { source: DecisionSource::Zone, verdict: Some(Verdict::Allow), text }];
+        return vec![allow_step(text)];
     }
     let qos = QoS::from_bits(attempt.qos).unwrap_or_default();
     let steps = explain_acl(node, attempt, vec![(Operation::Receive { qos }, attempt.topic.clone())], zone).await;
@@ -489,7 +475,7 @@ async fn explain_acl(
 ) -> Vec<DecisionStep> {
     if !zone.enable_acl {
         let text = format!("enable_acl is off in the zone {}: everything is allowed.", zone.name);
-        return vec![DecisionStep { source: DecisionSource::Zone, verdict: Some(Verdict::Allow), text }];
+        return vec![allow_step(text)];
     }
     let (cache, mut all) = (cached_answers(node, attempt).await, Vec::new());
     for (operation, topic) in wanted {
@@ -529,12 +515,8 @@ async fn acl_request(
     let Login { grant, profile: connected, .. } = login_of(node, attempt, zone).await;
     let mut client = ClientProfile::new(id, attempt.username.clone(), address(attempt));
     if let Some(connected) = connected {
-        client = ClientProfile {
-            client_id: client.client_id,
-            username: client.username,
-            peer: client.peer,
-            ..(*connected).clone()
-        };
+        let ClientProfile { client_id, username, peer, .. } = client;
+        client = ClientProfile { client_id, username, peer, ..(*connected).clone() };
     }
     (client.zone, client.placeholders) = (zone.name.clone(), zone.placeholders);
     client.has_unproved_username = grant.as_ref().is_some_and(|grant| grant.has_unproved_username);
@@ -567,6 +549,11 @@ fn address(attempt: &ClientAttempt) -> SocketAddr {
     SocketAddr::new(attempt.ip_address.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)), 0)
 }
 
+/// A setting of the zone allows the attempt.
+fn allow_step(text: String) -> DecisionStep {
+    DecisionStep { source: DecisionSource::Zone, verdict: Some(Verdict::Allow), text }
+}
+
 fn deny_step(source: DecisionSource, text: &str) -> DecisionStep {
     DecisionStep { source, verdict: Some(Verdict::Deny), text: text.to_owned() }
 }
@@ -578,30 +565,21 @@ fn zone_limits_step(checked: std::result::Result<(), Reason>, zone: &Zone) -> De
         return DecisionStep { source: DecisionSource::Zone, verdict: None, text };
     };
     let name = &zone.name;
-    deny_step(
-        DecisionSource::Zone,
-        &match reason {
-            Reason::QosNotSupported => {
-                format!("max_qos_allowed of the zone {name} is {}.", zone.max_qos_allowed)
-            }
-            Reason::RetainNotSupported => format!("retain_available is off in the zone {name}."),
-            Reason::SharedNotSupported => format!("shared_subscription is off in the zone {name}."),
-            Reason::WildcardsNotSupported => format!("wildcard_subscription is off in the zone {name}."),
-            Reason::ClientIdNotValid => {
-                format!(
-                    "The client id is not allowed in the zone {name}: max_clientid_len is {}.",
-                    zone.max_clientid_len
-                )
-            }
-            Reason::TopicNameInvalid | Reason::TopicFilterInvalid => match zone.max_topic_levels {
-                Some(max) => {
-                    format!("The topic is invalid, or above max_topic_levels of the zone {name}, {max}.")
-                }
-                None => "The topic is invalid.".to_owned(),
-            },
-            reason => format!("The zone {name} refuses it: {}.", reason.name()),
+    let text = match reason {
+        Reason::QosNotSupported => format!("max_qos_allowed of the zone {name} is {}.", zone.max_qos_allowed),
+        Reason::RetainNotSupported => format!("retain_available is off in the zone {name}."),
+        Reason::SharedNotSupported => format!("shared_subscription is off in the zone {name}."),
+        Reason::WildcardsNotSupported => format!("wildcard_subscription is off in the zone {name}."),
+        Reason::ClientIdNotValid => {
+            format!("The client id is not allowed in the zone {name}: max_clientid_len is {}.", zone.max_clientid_len)
+        }
+        Reason::TopicNameInvalid | Reason::TopicFilterInvalid => match zone.max_topic_levels {
+            Some(max) => format!("The topic is invalid, or above max_topic_levels of the zone {name}, {max}."),
+            None => "The topic is invalid.".to_owned(),
         },
-    )
+        reason => format!("The zone {name} refuses it: {}.", reason.name()),
+    };
+    deny_step(DecisionSource::Zone, &text)
 }
 
 #[cfg(test)]

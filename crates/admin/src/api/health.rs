@@ -71,7 +71,7 @@ async fn ready(admin: &Admin, request: Request) -> Result<Answer> {
 
 /// The numbers of the session groups in this node's alarm, as the end of its summary.
 async fn groups_without_quorum(admin: &Admin) -> Option<String> {
-    let own = query::ask_one(admin, Scope::Node(admin.node.name().to_owned()), ListAlarms(AlarmFilter::Active));
+    let own = query::ask_one(admin, Scope::ThisNode, ListAlarms(AlarmFilter::Active));
     let alarms = tokio::time::timeout(COMPARISON_LIMIT, own).await.ok()?.ok()?;
     let groups = alarms.iter().find(|alarm| alarm.name == GROUP_NO_QUORUM)?.details["groups"].as_array()?;
     Some(format!(": {}", groups.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")))

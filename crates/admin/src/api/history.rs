@@ -4,8 +4,7 @@ use broker::ConnectionEndCause;
 use management::Admin;
 use mqtt::Reason;
 use mqtt::gateway::EndReason;
-use node::Node;
-use node::{PastEvent, PastEventKind};
+use node::{Node, PastEvent, PastEventKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -41,7 +40,7 @@ async fn history(admin: &Admin, request: Request) -> Result<Answer> {
     // Reverse before the stable sort, so that events of the same millisecond are also listed latest first.
     events.reverse();
     events.sort_by_key(|event| std::cmp::Reverse(event.at));
-    Answer::from_all_nodes(&events)
+    Answer::from_all_nodes(events)
 }
 
 async fn local_history(node: &Node, client: &str) -> Vec<ClientEventJson> {

@@ -33,7 +33,7 @@ pub struct NodeLinks {
 
 async fn links(admin: &Admin, _: Request) -> Result<Answer> {
     let all = query::ask_scope(admin, Scope::Cluster, ListLinks).await?.into_iter();
-    Answer::from_all_nodes(&all.map(|(node, links)| NodeLinks { node, links }).collect::<Vec<_>>())
+    Answer::from_all_nodes(all.map(|(node, links)| NodeLinks { node, links }))
 }
 
 async fn events(admin: &Admin, _: Request) -> Result<Answer> {

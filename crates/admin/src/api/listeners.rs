@@ -44,8 +44,7 @@ pub enum ListenerChange {
 }
 
 impl ListenerChange {
-    /// Returns the verb for this change in REST paths and on the command line.
-    pub fn verb(self) -> &'static str {
+    fn verb(self) -> &'static str {
         match self {
             ListenerChange::Start => "start",
             ListenerChange::Stop => "stop",
@@ -98,11 +97,6 @@ async fn listeners(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::per_node(&scope, all, |(node, listeners)| NodeListeners { node, listeners })
 }
 
-/// Returns the listeners of each node in a scope.
-pub async fn list(admin: &Admin, scope: Scope) -> Result<Vec<(String, Vec<ListenerJson>)>> {
-    query::ask_scope(admin, scope, ListListeners).await
-}
-
 /// Formats a listener as 4.4 does: the protocol of WebSocket includes the port, and an empty `shutdown_count` is a list.
 fn emqx4_listener_json(listener: &ListenerJson) -> Value {
     let mut json = json!(listener);
@@ -151,25 +145,20 @@ async fn restart_everywhere(admin: &Admin, request: Request) -> Result<Answer> {
         return Err(Refusal::emqx4_message(format!("{{restart,[{errors}]}}")));
     }
     for (node, _) in with {
-        change_listener_on_node(admin, node, &identifier, ListenerChange::Restart).await?;
+        change_on_node(admin, node, &identifier, ListenerChange::Restart).await?;
     }
     Answer::ok()
 }
 
 async fn change(admin: &Admin, change: ListenerChange, request: Request) -> Result<Answer> {
-    let node = if let Scope::Node(name) = request.scope() { name } else { admin.node.name().to_owned() };
-    Answer::data(&change_listener_on_node(admin, node, &request.path_part("identifier"), change).await?)
+    let node = request.node_named(&request.path_part("node"));
+    Answer::data(&change_on_node(admin, node, &request.path_part("identifier"), change).await?)
 }
 
 type ListenerChangeResult = std::result::Result<ListenerJson, ListenerControlError>;
 
 /// Changes a listener of one node. After an error nothing has changed.
-async fn change_listener_on_node(
-    admin: &Admin,
-    node: String,
-    id: &str,
-    change: ListenerChange,
-) -> Result<ListenerJson> {
+pub async fn change_on_node(admin: &Admin, node: String, id: &str, change: ListenerChange) -> Result<ListenerJson> {
     let changed = query::ask_one(admin, Scope::Node(node.clone()), ChangeListener(id.to_owned(), change)).await?;
     changed.map_err(|error| Refusal { node: Some(node), ..listener_refusal(id, change, error) })
 }
@@ -182,7 +171,7 @@ async fn reload_certificates(admin: &Admin, request: Request) -> Result<Answer> 
         if !faults.is_empty() {
             let message =
                 format!("{node}: {}. What was in use stays in use; correct that and try again", faults.join("; "));
-            return Err(Refusal { node: Some(node), ..Refusal::new(Code::Unknown, "failed", message) });
+            return Err(Refusal { node: Some(node), ..Refusal::failed(message) });
         }
     }
     Answer::ok()
@@ -198,10 +187,8 @@ fn listener_refusal(identifier: &str, change: ListenerChange, error: ListenerCon
             Refusal::new(Code::Unknown, "already", message)
         }
         ListenerControlError::Failed(reason) => {
-            let message = format!(
-                "Failed to {verb} {identifier} listener: {reason}. Nothing has changed; correct that and try again"
-            );
-            Refusal::new(Code::Unknown, "failed", message)
+            let advice = "Nothing has changed; correct that and try again";
+            Refusal::failed(format!("Failed to {verb} {identifier} listener: {reason}. {advice}"))
         }
     }
 }

@@ -79,7 +79,7 @@ async fn change_handler(admin: &Admin, request: Request) -> Result<Answer> {
         (Some(level), None) => Some(parse_level(level)?),
         (None, Some("started" | "stopped")) => None,
         (None, None) => {
-            return Err(Refusal::new(Code::MissingParameter, "missing_parameter", "missing field `level`"));
+            return Err(Refusal::missing_parameter("missing field `level`"));
         }
         _ => return Err(Refusal::bad_parameter("either level, or status with started or stopped")),
     };

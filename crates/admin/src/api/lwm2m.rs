@@ -51,7 +51,7 @@ struct Lwm2mChannel {
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("type" = ["object", "array"], "items" = {}))]
-pub(super) struct Lwm2mAnswer {
+pub struct Lwm2mAnswer {
     /// The endpoint name.
     imei: String,
     /// The endpoint name again, as in 4.4.
@@ -68,7 +68,7 @@ pub(super) struct Lwm2mAnswer {
 
 /// One batch of the list of a node's LwM2M devices.
 #[derive(Serialize, Deserialize)]
-pub(super) struct DeviceBatch {
+pub struct DeviceBatch {
     /// Each item is an [`Lwm2mChannel`] as JSON text, which takes far less memory than the struct.
     channels: Vec<Box<RawValue>>,
     /// The position of the next batch. It stays valid while devices register and deregister.

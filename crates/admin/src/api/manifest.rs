@@ -52,13 +52,13 @@ fn write_answer<W: Write>(dump: Dump, mut out: W) -> std::io::Result<W> {
 
 async fn apply(admin: &Admin, request: Request) -> Result<Answer> {
     let source = request.query(SOURCE).map(serde_json::from_str).transpose().map_err(json_refusal)?;
-    let body = request.shared_bytes();
+    let body = request.bytes.clone();
     let mut run = match run_blocking(move || run::parse(&body)).await? {
         Ok(run) if request.unknown_filters(&[SOURCE]).is_empty() => run,
         // The ports also take fields from the query, and line ends in texts.
         _ => run::parse(&request.body::<Value>()?.to_string().into()).map_err(json_refusal)?,
     };
-    run.0.yes |= request.consent() == Consent::Given;
+    run.0.yes |= request.consent == Consent::Given;
     let is_dry = run.0.dry_run;
     let report = run::apply(admin, run, source, &request.requester()).await?;
     if !is_dry {

@@ -48,7 +48,7 @@ struct MeasuredTopic<'a> {
 async fn list_topics(admin: &Admin, _: Request) -> Result<Answer> {
     let all = topic_metrics(admin).await?;
     let rows = all.iter().map(|(topic, metrics)| MeasuredTopic { topic, metrics: metrics.json() });
-    Answer::data(&rows.collect::<Vec<_>>())
+    Answer::items(rows)
 }
 
 async fn topic(admin: &Admin, request: Request) -> Result<Answer> {

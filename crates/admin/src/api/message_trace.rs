@@ -14,7 +14,7 @@ use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query_table};
+use crate::rest::{Answer, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query_table};
 
 /// Maximum duration of a message trace, in seconds.
 const SECONDS_MAX: u64 = 600;
@@ -88,8 +88,8 @@ async fn messages(admin: &Admin, _: Request) -> Result<Answer> {
     let wanted = BTreeSet::from_iter(records.values().flatten().copied());
     let mut fates = BTreeMap::<u64, Vec<TracedStep>>::new();
     if !wanted.is_empty() {
-        let outcomes = query::query_nodes_outcomes(admin, nodes, query::TIMEOUT, ListRecords(wanted)).await;
-        for (record, step) in outcomes.into_iter().filter_map(|(_, outcome)| outcome?.ok()).flatten() {
+        let replies = query::ask_nodes(admin, nodes, query::TIMEOUT, ListRecords(wanted)).await;
+        for (record, step) in replies.into_iter().flat_map(|(_, steps)| steps) {
             fates.entry(record).or_default().push(step);
         }
     }
@@ -182,8 +182,8 @@ async fn set_local_trace(admin: &Admin, wanted: Option<Wanted>) -> Result<()> {
                 (Some(topic), _) => broker::SelectorScope::Topics(vec![topic.clone()]),
                 (None, client) => broker::SelectorScope::Client(client.clone().unwrap_or_default()),
             };
-            let (tracer, trace) = MessageTracer::start(scope, until)
-                .map_err(|error| Refusal::new(Code::Unknown, "failed", error.to_string()))?;
+            let (tracer, trace) =
+                MessageTracer::start(scope, until).map_err(|error| Refusal::failed(error.to_string()))?;
             traces.messages =
                 Some(LastMessageTrace { wanted, until, tracer: Some(admin.node.add_observer(tracer)), trace });
         }
@@ -261,12 +261,7 @@ fn local_records(admin: &Admin, wanted: &BTreeSet<u64>) -> Vec<(u64, TracedStep)
         let node = admin.node.name().to_owned();
         Some((*record, TracedStep { at, node, step: word.into(), client: None, group: None, text }))
     };
-    let mut bytes = 0;
-    let fits = |(_, step): &(u64, TracedStep)| {
-        bytes += STEP_BYTES + step.text.len();
-        bytes <= REPLY_BYTES_MAX
-    };
-    wanted.iter().filter_map(step).take_while(fits).collect()
+    query::fitting(wanted.iter().filter_map(step), REPLY_BYTES_MAX, |(_, step)| STEP_BYTES + step.text.len()).collect()
 }
 
 /// Returns how far the clock of `node` is ahead of this node's clock, in milliseconds.

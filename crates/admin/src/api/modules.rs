@@ -110,7 +110,7 @@ async fn change(admin: &Admin, list: ModuleList, request: Request) -> Result<Ans
         && ["emqx_retainer", "emqx_web_hook", "emqx_bridge_mqtt"].contains(&name.as_str())
         && let Ok(checked) = rollout::reload(admin, scope(&request), ApplyMode::DryRun).await
     {
-        changes::losses(admin, &checked).await?.allow(request.consent())?;
+        changes::losses(admin, &checked).await?.allow(request.consent)?;
     }
     let query = ChangeModule(list, name, change);
     combine_change_results(query::query_scope_outcomes(admin, scope(&request), CHANGE_LIMIT, query).await?, &request)?;

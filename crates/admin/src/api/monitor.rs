@@ -16,7 +16,7 @@ use platform::{Clock, host};
 use tokio::sync::Notify;
 
 use crate::rest::schema::ClusterWideAnswer;
-use crate::rest::{Answer, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table, silent};
+use crate::rest::{Answer, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table, silent};
 
 /// Interval between two comparisons of the load history with that of a peer.
 const COMPARE_EVERY: Duration = Duration::from_secs(300);
@@ -41,7 +41,7 @@ fn now_ms() -> u64 {
 
 async fn monitor(admin: &Admin, request: Request) -> Result<Answer> {
     let all = query::ask_scope(admin, request.scope(), ReadSteps(request.query_number("since")?.unwrap_or(0))).await?;
-    Answer::from_all_nodes(&all.into_iter().map(|(_, monitor)| monitor).collect::<Vec<_>>())
+    Answer::from_all_nodes(all.into_iter().map(|(_, monitor)| monitor))
 }
 
 async fn history(admin: &Admin, request: Request) -> Result<Answer> {
@@ -50,12 +50,11 @@ async fn history(admin: &Admin, request: Request) -> Result<Answer> {
     if !(1..=SPAN_MS_MAX).contains(&span_ms) {
         return Err(Refusal::bad_parameter(format!("span must be 1 to {} seconds", SPAN_MS_MAX / 1_000)));
     }
-    let node = request.query("node").filter(|node| !node.is_empty());
-    let node = node.map(|node| if node == "self" { admin.node.name() } else { node });
+    let node = request.filled_query("node").map(|name| request.node_named(name));
     copy_new_peer_samples(admin).await;
     let now = now_ms();
-    let all = admin.load.lock().read(node, since.max(now.saturating_sub(span_ms)), now);
-    Answer::from_all_nodes(&all)
+    let all = admin.load.lock().read(node.as_deref(), since.max(now.saturating_sub(span_ms)), now);
+    Answer::from_all_nodes(all)
 }
 
 async fn latest(admin: &Admin, _: Request) -> Result<Answer> {
@@ -126,19 +125,13 @@ async fn save_on_change(admin: &Arc<Admin>, mut file: HistoryFile, has_changed: 
     }
 }
 
-async fn running_peers(admin: &Admin) -> Vec<String> {
-    let mut nodes = query::nodes_in(&admin.node, Scope::Cluster).await;
-    nodes.retain(|node| *node != admin.node.name());
-    nodes
-}
-
 /// Copies the new load samples of all peers at once. A peer that does not answer is asked for the same samples next time.
 async fn copy_new_peer_samples(admin: &Admin) {
     let ask = |peer: String| {
         let since = admin.load.lock().copied_until(&peer);
         (query::send(&admin.node, &peer, query::TIMEOUT, &ReadSteps(since)), peer)
     };
-    let pending: Vec<_> = running_peers(admin).await.into_iter().map(ask).collect();
+    let pending: Vec<_> = query::running_peers(&admin.node).await.into_iter().map(ask).collect();
     for (reply, peer) in pending {
         match reply.await {
             Some(Ok(monitor)) => admin.load.lock().add_peer_samples(&peer, &monitor, now_ms()),
@@ -157,7 +150,7 @@ async fn fetch_missing_samples(admin: &Admin) {
         if pin!(members_changed.notified()).enable() {
             compared.clear();
         }
-        let peers = running_peers(admin).await;
+        let peers = query::running_peers(&admin.node).await;
         compared.retain(|_, at| at.elapsed() < COMPARE_EVERY);
         let due = peers.into_iter().filter(|peer| !compared.contains_key(peer));
         let pending: Vec<_> =

@@ -137,22 +137,19 @@ pub struct Vm {
 }
 
 async fn status(admin: &Admin, request: Request) -> Result<Answer> {
-    let name = admin.node.name();
     // Queries the control thread, so that the health check fails if that thread hangs.
-    Ok(if local_broker(admin).await.node_status == "Running" {
-        match outage(&admin.node).filter(|_| request.port.is_some() && !request.is_probe) {
-            None => Answer::Text(StatusCode::OK, format!("Node {name} is started\nemqx is running")),
-            Some(_) => {
-                Answer::Text(StatusCode::SERVICE_UNAVAILABLE, format!("Node {name} is started\nemqx is not_running"))
-            }
+    let (status, node, app) = match local_broker(admin).await.node_status == "Running" {
+        false => (StatusCode::SERVICE_UNAVAILABLE, "starting", "not_running"),
+        true if outage(&admin.node).is_some() && request.port.is_some() && !request.is_probe => {
+            (StatusCode::SERVICE_UNAVAILABLE, "started", "not_running")
         }
-    } else {
-        Answer::Text(StatusCode::SERVICE_UNAVAILABLE, format!("Node {name} is starting\nemqx is not_running"))
-    })
+        true => (StatusCode::OK, "started", "running"),
+    };
+    Ok(Answer::Text(status, format!("Node {} is {node}\nemqx is {app}", admin.node.name())))
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct BrokerReply {
+pub struct BrokerReply {
     #[serde(flatten)]
     pub broker: Broker,
     /// True if the node accepts no clients.
@@ -182,7 +179,7 @@ async fn nodes(admin: &Admin, request: Request) -> Result<Answer> {
     }
     let stopped = admin.node.cluster_status().await.stopped_nodes.into_iter();
     let stopped = stopped.map(|node| NodeInfo::Stopped { name: node.clone(), node, node_status: "Stopped".into() });
-    Answer::data(&running.chain(stopped).collect::<Vec<_>>())
+    Answer::items(running.chain(stopped))
 }
 
 /// Removes the error code from a `nodedown` error, because 4.4 has none for the metrics of a node that is down.
@@ -203,16 +200,6 @@ async fn metrics(admin: &Admin, request: Request) -> Result<Answer> {
 /// Returns the details of the running members that answer.
 pub async fn details_of_all(admin: &Admin) -> Result<Vec<NodeDetails>> {
     query::ask_cluster(admin, ReadDetails).await
-}
-
-/// Returns the gauges of the running members that answer.
-pub async fn stats_of_all(admin: &Admin) -> Result<ValuesByNode> {
-    query::ask_scope(admin, Scope::Cluster, ReadStats).await
-}
-
-/// Returns the counters of the running members that answer.
-pub async fn counters_of_all(admin: &Admin) -> Result<ValuesByNode> {
-    query::ask_scope(admin, Scope::Cluster, ReadCounters).await
 }
 
 async fn vm(admin: &Admin, _: Request) -> Result<Answer> {

@@ -37,7 +37,7 @@ async fn index(_: &Admin, _: Request) -> Result<Answer> {
         let path = path.replace('{', ":").replace('}', "");
         Some(IndexRow { name: endpoint_name(row)?, path, method: row.method.to_string(), descr: row.description })
     });
-    Answer::data(&rows.collect::<Vec<_>>())
+    Answer::items(rows)
 }
 
 /// Returns the name of an endpoint in EMQ X 4.4, or else its operation id in the OpenAPI document.

@@ -125,12 +125,12 @@ impl PublishJson {
             publisher: publisher.as_bytes(),
         };
         if topic::has_discouraged_characters(&topics) {
-            return Err(Refusal::new(Code::BadTopic, "bad_topic", "a topic has a control character"));
+            return Err(Refusal::bad_topic("a topic has a control character"));
         }
         let valid = topics.split(',').filter(|name| name.len() <= TEXT_BYTES_MAX && topic::valid_name(name, None));
         let messages: Vec<Message> = valid.map(|topic| message(topic).to_message()).collect();
         if messages.is_empty() {
-            return Err(Refusal::new(Code::BadTopic, "bad_topic", "there is no valid topic name"));
+            return Err(Refusal::bad_topic("there is no valid topic name"));
         }
         Ok(messages)
     }
@@ -200,7 +200,7 @@ pub fn qualify_all(namespace: &Namespace, messages: Vec<Message>) -> Result<Vec<
         let topic = namespace.qualify(view.topic);
         let publisher = namespace.qualify(&String::from_utf8_lossy(view.publisher_id()));
         if topic.len().max(publisher.len()) > TEXT_BYTES_MAX {
-            return Err(Refusal::new(Code::BadTopic, "bad_topic", "the topic or the client id is too long"));
+            return Err(Refusal::bad_topic("the topic or the client id is too long"));
         }
         Ok(MessageRef { topic: &topic, publisher: publisher.as_bytes(), ..view }.to_message())
     };

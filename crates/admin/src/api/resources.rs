@@ -108,7 +108,7 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     let id = draft.tables.resources.choose_unused_id(id.filter(|id| !id.is_empty())).ok_or_else(already_exists)?;
     let (resource, mut warnings) = build_checked_resource(&mut draft, &fields, Resource { id, ..Resource::default() })?;
     draft.put(resource.clone()).map_err(Refusal::bad_arguments)?;
-    commit(admin, draft, request.consent()).await?;
+    commit(admin, draft, request.consent).await?;
     warnings.extend(refusal_of_certificate(admin, &resource).await);
     Answer::data(&ResourceView { warnings, ..ResourceView::new(resource, None) })
 }
@@ -123,7 +123,7 @@ async fn refusal_of_certificate(admin: &Admin, resource: &Resource) -> Option<St
 
 async fn test_connection(admin: &Admin, request: &Request, resource: &Resource, warnings: &[String]) -> Result<Answer> {
     let Err(cause) = admin.integration.engine.test_resource(resource).await else {
-        return Answer::ok_with_warnings(warnings);
+        return Ok(Answer::Done.with_warnings(warnings));
     };
     let message = if request.needs_emqx4_format() { "Init resource failure!" } else { &cause };
     Err(Refusal::new(Code::Unreachable, "init_resource", message)
@@ -148,8 +148,8 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
         return test_connection(admin, &request, &resource, &warnings).await;
     }
     draft.put(resource).map_err(Refusal::bad_arguments)?;
-    commit(admin, draft, request.consent()).await?;
-    Answer::ok_with_warnings(&warnings)
+    commit(admin, draft, request.consent).await?;
+    Ok(Answer::Done.with_warnings(&warnings))
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
@@ -159,7 +159,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let actions = tables.shared_actions.by_id.values().filter(|action| action.resource() == id);
     actions.for_each(|action| draft.remove::<SharedAction>(&action.id));
     draft.remove::<Resource>(&id);
-    commit(admin, draft, request.consent()).await?;
+    commit(admin, draft, request.consent).await?;
     let is_known = tables.resources.by_id.contains_key(&id);
     if is_known { Answer::ok() } else { Err(Refusal::not_found(format!("there is no resource {id}"))) }
 }
@@ -207,7 +207,7 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
         };
         ResourceView::new(resource, Some(status))
     };
-    Answer::data(&all.into_iter().map(view).collect::<Vec<_>>())
+    Answer::items(all.into_iter().map(view))
 }
 
 /// Returns each running node with the status of its resources. With `only`, each node checks that resource now.
@@ -217,10 +217,8 @@ pub(crate) async fn statuses_by_node(
 ) -> Result<Vec<(String, BTreeMap<String, ResourceStatus>)>> {
     let Some(id) = only else { return query::ask_scope(admin, Scope::Cluster, Statuses).await };
     let replies = query::ask_scope(admin, Scope::Cluster, Check(id.to_owned())).await?;
-    Ok(replies
-        .into_iter()
-        .map(|(node, status)| (node, status.map(|it| (id.to_owned(), it)).into_iter().collect()))
-        .collect())
+    let by_id = |status: Option<_>| BTreeMap::from_iter(status.map(|it| (id.to_owned(), it)));
+    Ok(replies.into_iter().map(|(node, status)| (node, by_id(status))).collect())
 }
 
 /// Returns the last health check result of each resource. Waits briefly for the first check of new resources.
@@ -240,7 +238,7 @@ async fn last_statuses(admin: &Admin) -> BTreeMap<String, ResourceStatus> {
 async fn of_type(admin: &Admin, request: Request) -> Result<Answer> {
     let (name, all) = (request.path_part("name"), admin.rules.lock().await?.resources.all());
     let of_type = all.into_iter().filter(|resource| resource.type_name == name);
-    Answer::data(&of_type.map(|resource| ResourceView::new(resource, None)).collect::<Vec<_>>())
+    Answer::items(of_type.map(|resource| ResourceView::new(resource, None)))
 }
 
 async fn show(admin: &Admin, request: Request) -> Result<Answer> {

@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::rest::{Answer, Code, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, endpoint_table};
+use crate::rest::{Answer, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, endpoint_table};
 
 /// Number of topics that are scanned under one lock. Publishers of retained messages wait meanwhile.
 const STEP: usize = 1_000;
@@ -66,9 +66,9 @@ async fn retainer(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn topics(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
-    let filter = request.query("_match_topic").or(request.query("topic").filter(|it| !it.is_empty()));
+    let filter = request.query("_match_topic").or(request.filled_query("topic"));
     let listing = list_topics(&admin.node, &request.namespace, filter, page).await?;
-    if filter.is_some() { Answer::filtered_list(&listing, page) } else { Answer::list(&listing, page) }
+    Answer::filtered_list(&listing, page, filter.is_some())
 }
 
 /// Returns a page of the retained topics. With a filter, the count only tells whether there is another page.
@@ -88,7 +88,7 @@ pub async fn list_topics(
         return Ok(Listing { items, count });
     };
     if !mqtt::topic::valid_filter(filter, None) {
-        return Err(Refusal::new(Code::BadTopic, "bad_topic", "that is not a topic filter"));
+        return Err(Refusal::bad_topic("that is not a topic filter"));
     }
     // Fetch one extra topic, to learn whether there is another page.
     let found = matching_topics(node, namespace, filter, page.skip().saturating_add(page.limit + 1)).await;
@@ -128,13 +128,13 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
         None if request.namespace.is_platform() => topics_from(node, 0, usize::MAX).await,
         None => matching_topics(node, &request.namespace, "#", usize::MAX).await,
         Some(filter) if !mqtt::topic::valid_filter(&filter, None) => {
-            return Err(Refusal::new(Code::BadTopic, "bad_topic", "that is not a topic filter"));
+            return Err(Refusal::bad_topic("that is not a topic filter"));
         }
         Some(filter) => matching_topics(node, &request.namespace, &filter, usize::MAX).await,
     };
     if is_by_filter {
         let count = topics.iter().filter(|topic| losses::is_user_topic(topic)).count();
-        Losses::default().and_retained(count as u64).allow(request.consent())?;
+        Losses::default().and_retained(count as u64).allow(request.consent)?;
     }
     let cleaned = node.delete_retained(topics).await;
     await_earlier_changes(node).await?;

@@ -15,7 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::links::Echo;
-use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query};
+use crate::rest::{Answer, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query};
 
 /// Default and maximum number of branches in a page.
 const ROWS: usize = 100;
@@ -122,7 +122,7 @@ fn short_position<'a>(from: &'a str, next: &'a str) -> &'a str {
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let BranchDeletion { topic, dry_run, cursor } = request.body()?;
     let Some(root) = topic.strip_suffix("/#").filter(|root| !root.contains(['+', '#'])) else {
-        return Err(Refusal::new(Code::BadTopic, "bad_topic", "a branch is a topic that is followed by /#"));
+        return Err(Refusal::bad_topic("a branch is a topic that is followed by /#"));
     };
     let (node, root) = (&admin.node, request.namespace.qualify(root));
     let mut from = decode_cursor(&root, cursor.as_deref())?;
@@ -138,7 +138,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     }
     losses::require_quorum(node).await?;
     let count = if losses::is_user_topic(&format!("{root}/")) { answer.matched } else { 0 };
-    Losses::default().and_retained(count as u64).allow(request.consent())?;
+    Losses::default().and_retained(count as u64).allow(request.consent)?;
     let (mut members, began) = (query::nodes_in(node, Scope::Cluster).await, Instant::now());
     loop {
         let batch = deletion_batch(node.retained().in_memory().topics_of_branch(&root, &from));
@@ -156,12 +156,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 fn deletion_batch<'a>(topics: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let mut bytes = 0;
-    let fits = |topic: &&str| {
-        bytes += topic.len();
-        bytes <= BATCH_BYTES
-    };
-    topics.take(BATCH_TOPICS).take_while(fits).map(str::to_owned).collect()
+    query::fitting(topics.take(BATCH_TOPICS), BATCH_BYTES, |topic| topic.len()).map(str::to_owned).collect()
 }
 
 /// Waits until the disk and the members have the deletions so far, and returns the members that have answered. A full lane
@@ -169,8 +164,8 @@ fn deletion_batch<'a>(topics: impl Iterator<Item = &'a str>) -> Vec<String> {
 async fn wait_for_copies(admin: &Admin, members: Vec<String>) -> Vec<String> {
     let written = tokio::time::timeout(query::TIMEOUT, admin.node.write_retained(Vec::new()));
     // The query follows the deletions in the same lane.
-    let (_, outcomes) = tokio::join!(written, query::query_nodes_outcomes(admin, members, query::TIMEOUT, Echo));
-    outcomes.into_iter().filter(|(_, outcome)| matches!(outcome, Some(Ok(_)))).map(|(name, _)| name).collect()
+    let (_, replies) = tokio::join!(written, query::ask_nodes(admin, members, query::TIMEOUT, Echo));
+    replies.into_iter().map(|(name, _)| name).collect()
 }
 
 /// A cursor is the rest of a position behind the prefix, so it holds on each node and cannot leave the tenant.

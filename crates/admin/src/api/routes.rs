@@ -20,14 +20,14 @@ query_table! {
 
 /// Selects routes. It may select more than the caller shows.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct RouteSelection {
+pub struct RouteSelection {
     /// The filter, with or without the name of a shared group.
     pub topic: Option<String>,
     pub only_shared: bool,
 }
 
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct RoutePage {
+pub struct RoutePage {
     routes: Vec<(String, String)>,
     has_more: bool,
 }
@@ -79,12 +79,9 @@ fn select_page(
     let after = after.map(|(filter, node)| (Arc::from(filter), node));
     let is_wanted = |route: &Route| Some(route) > after.as_ref() && selection.includes(&route.0);
     let all: BTreeSet<Route> = routes.filter(is_wanted).collect();
-    let mut bytes = 0;
-    let fits = |route: &(String, String)| {
-        bytes += serde_json::to_vec(route).map_or(0, |json| json.len() + 1);
-        bytes <= bytes_max
-    };
-    let routes: Vec<_> = all.iter().map(|(filter, node)| (filter.to_string(), node.clone())).take_while(fits).collect();
+    let routes = all.iter().map(|(filter, node)| (filter.to_string(), node.clone()));
+    let routes =
+        Vec::from_iter(query::fitting(routes, bytes_max, |route| serde_json::json!(route).to_string().len() + 1));
     RoutePage { has_more: routes.len() < all.len(), routes }
 }
 

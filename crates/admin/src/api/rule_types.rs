@@ -78,7 +78,7 @@ async fn action(_: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn resource_types(_: &Admin, _: Request) -> Result<Answer> {
-    Answer::data(&RESOURCE_TYPES.iter().copied().map(resource_form).collect::<Vec<_>>())
+    Answer::items(RESOURCE_TYPES.iter().copied().map(resource_form))
 }
 
 async fn resource_type(_: &Admin, request: Request) -> Result<Answer> {
@@ -110,7 +110,7 @@ async fn events(_: &Admin, _: Request) -> Result<Answer> {
 }
 
 async fn functions(_: &Admin, _: Request) -> Result<Answer> {
-    Answer::data(&rules::signatures().collect::<Vec<_>>())
+    Answer::items(rules::signatures())
 }
 
 fn action_form(row: &ActionType) -> ActionForm {

@@ -84,7 +84,7 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     let (draft, wanted) =
         (Draft::begin(&admin.rules, Origin::ApiV4).await?, fields.text("id").map_err(Refusal::bad_arguments)?);
     let id = draft.tables.rules.choose_unused_id(wanted).ok_or_else(already_exists)?;
-    let rule = save(admin, draft, &fields, Rule { id, enabled: true, ..new_rule(admin) }, request.consent()).await?;
+    let rule = save(admin, draft, &fields, Rule { id, enabled: true, ..new_rule(admin) }, request.consent).await?;
     answer_with_rule(admin, rule, fields.unknown_rule_field_warnings()).await
 }
 
@@ -109,7 +109,7 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     let id = fields.text("id").map_err(Refusal::bad_arguments)?.unwrap_or_else(|| request.path_part("id"));
     let draft = Draft::begin(&admin.rules, Origin::ApiV4).await?;
     let earlier = draft.tables.rules.by_id.get(&id).cloned().ok_or_else(|| unknown_id_refusal("Rule", &id))?;
-    let (was_enabled, rule) = (earlier.enabled, save(admin, draft, &fields, earlier, request.consent()).await?);
+    let (was_enabled, rule) = (earlier.enabled, save(admin, draft, &fields, earlier, request.consent).await?);
     if let Some(why) = view::disabled_rule_warning(&rule).filter(|_| was_enabled) {
         tracing::warn!(rule = id, why, "a rule with at_least_once is switched off");
     }
@@ -130,7 +130,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let (id, mut draft) = (request.path_part("id"), Draft::begin(&admin.rules, Origin::ApiV4).await?);
     let is_known = draft.before.rules.by_id.contains_key(&id);
     draft.remove::<Rule>(&id);
-    commit(admin, draft, request.consent()).await?;
+    commit(admin, draft, request.consent).await?;
     if is_known { Answer::ok() } else { Err(Refusal::not_found(format!("there is no rule {id}"))) }
 }
 
@@ -139,7 +139,7 @@ async fn show(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
-    let (page, filter) = (request.page()?, |name| request.query(name).filter(|text| !text.is_empty()));
+    let (page, filter) = (request.page()?, |name| request.filled_query(name));
     if filter("enabled").is_some_and(|word| word.parse::<bool>().is_err()) {
         return Err(Refusal::bad_arguments("enabled must be true or false"));
     }
@@ -157,11 +157,7 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     }
     let Listing { items, count } = page.select_from(all.into_iter());
     let listing = Listing { items: rule_views_with_counters(admin, items).await?, count };
-    if request.needs_emqx4_format() && !filters.is_empty() {
-        Answer::filtered_list(&listing, page)
-    } else {
-        Answer::list(&listing, page)
-    }
+    Answer::filtered_list(&listing, page, request.needs_emqx4_format() && !filters.is_empty())
 }
 
 /// A filter for the list of rules: true if a rule and its topics match the value of a query parameter.
@@ -177,12 +173,8 @@ const FILTERS: &[(&str, RuleFilter)] = &[
 ];
 
 async fn reset_metrics(admin: &Admin, request: Request) -> Result<Answer> {
-    reset_counters(admin, find_rule(admin, &request).await?.id).await?;
+    query::ask_cluster(admin, ResetMetrics(find_rule(admin, &request).await?.id)).await?;
     Answer::ok()
-}
-
-pub(crate) async fn reset_counters(admin: &Admin, id: String) -> Result<()> {
-    query::ask_cluster(admin, ResetMetrics(id)).await.map(drop)
 }
 
 /// Waits on all nodes for an event that matches the rule's `FROM`, and returns the first one.
@@ -266,11 +258,8 @@ pub(super) fn is_test(request: &Request, fields: &Fields<'_>) -> Result<bool> {
 }
 
 fn required_sql(fields: &Fields<'_>) -> Result<String> {
-    fields
-        .require(&["rawsql"])
-        .and_then(|()| fields.text("rawsql"))
-        .map(Option::unwrap_or_default)
-        .map_err(Refusal::bad_arguments)
+    let sql = fields.require(&["rawsql"]).and_then(|()| fields.text("rawsql"));
+    Ok(sql.map_err(Refusal::bad_arguments)?.unwrap_or_default())
 }
 
 pub(super) fn not_found() -> Refusal {

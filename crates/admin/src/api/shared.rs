@@ -67,13 +67,11 @@ async fn shared(admin: &Admin, request: Request) -> Result<Answer> {
     let all: BTreeSet<(String, String, String)> = keys.iter().filter_map(split).collect();
     let Listing { items, count } = page.select_from(all.into_iter());
     let wanted: Vec<String> = items.iter().map(|(_, _, key)| key.clone()).collect();
-    let mut groups: Vec<SharedGroup> = items
-        .into_iter()
-        .map(|(group, topic, _)| {
-            let strategy = strategy_name(strategy_of(node, &group)).to_owned();
-            SharedGroup { group, topic, strategy, members: Vec::new() }
-        })
-        .collect();
+    let without_members = |(group, topic, _): (String, _, _)| {
+        let strategy = strategy_name(strategy_of(node, &group)).to_owned();
+        SharedGroup { group, topic, strategy, members: Vec::new() }
+    };
+    let mut groups = Vec::from_iter(items.into_iter().map(without_members));
     for (node, members) in query::ask_scope(admin, Scope::Cluster, ListMembers(wanted)).await? {
         for (group, members) in groups.iter_mut().zip(members) {
             // A client of the platform may be a member of a group of a tenant.

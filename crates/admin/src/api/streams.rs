@@ -186,7 +186,7 @@ async fn update(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
 async fn put(admin: &Admin, mut writer: Writer, new: Declaration, request: &Request) -> Result<Answer> {
     writer.put(new.clone());
     let warning = writer.disk_warning().filter(|_| request.namespace.is_platform());
-    writer.write(request.consent()).await?;
+    writer.write(request.consent).await?;
     // The next subscription may reach any node.
     settle(admin, Vec::new()).await?;
     let (states, _) = states(admin, &[record_of(&admin.node, &new.id()).declaration.unwrap_or(new)]).await;
@@ -196,6 +196,6 @@ async fn put(admin: &Admin, mut writer: Writer, new: Declaration, request: &Requ
 async fn delete(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     let (mut writer, old) = open(admin, kind, &request).await?;
     writer.delete(&old.id());
-    writer.write(request.consent()).await?;
+    writer.write(request.consent).await?;
     Answer::ok()
 }

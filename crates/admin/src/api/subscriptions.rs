@@ -19,7 +19,7 @@ use serde_json::Value;
 
 use super::clients;
 use super::routes::{RouteSelection, replicated_routes};
-use crate::rest::client_index::{ClientSelector, ListItemKind, STEP, select_clients};
+use crate::rest::client_index::{ClientSelector, ListItemKind, STEP, is_client_listed, select_clients};
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
     Answer, Code, Done, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, Scope, endpoint_table, query,
@@ -44,6 +44,7 @@ query_table! {
     /// The subscriptions of one client id, or all.
     "Subscriptions" ListSubscriptions(id: Option<String>, part: ListRange) -> ListSlice<Subscription> = |admin| local_subscriptions(&admin.node, id, part).await;
     "MatchingSubscriptions" FilterSubscriptions(filter: SubscriptionFilter, part: ListRange) -> ListSlice<Subscription> = |admin| matching_subscriptions(&admin.node, &filter, part).await;
+    /// Only a node of 0.6 sends this query.
     "Subscribe" Subscribe(id: String, filter: String, qos: u8) -> bool = |admin| local_subscribe(&admin.node, id, filter, WantedOptions { qos, ..WantedOptions::default() }).await;
     "SubscribeWithOptions" SubscribeWith(id: String, filter: String, options: WantedOptions) -> bool = |admin| local_subscribe(&admin.node, id, filter, options).await;
     "Unsubscribe" Unsubscribe(id: String, filter: String) -> bool = |admin| local_unsubscribe(&admin.node, id, filter).await;
@@ -139,7 +140,7 @@ impl SubscribeBody {
         let all = self.topic_text().split(|c| is_list && c == ',');
         let valid: Vec<_> = all.filter(|filter| mqtt::topic::ParsedFilter::parse(filter, None).is_some()).collect();
         if valid.is_empty() {
-            return Err(Refusal::new(Code::BadTopic, "bad_topic", "that is not a topic filter"));
+            return Err(Refusal::bad_topic("that is not a topic filter"));
         }
         Ok(valid)
     }
@@ -153,7 +154,8 @@ impl SubscribeBody {
 async fn subscriptions(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
     let query = SubscriptionFilter::from_request(&request)?;
-    let is_counted = !request.needs_emqx4_format() || query.as_ref().is_none_or(SubscriptionFilter::is_by_topic);
+    // With the filter `topic`, EMQ X 4.4 tells the count.
+    let hides_count = request.needs_emqx4_format() && query.as_ref().is_some_and(|filter| filter.topic.is_none());
     let (id, namespace) = (request.optional_path_part("clientid"), request.namespace.clone());
     let scope = clients::scope_of_client(admin, request.scope(), id.as_deref().map(|id| namespace.qualify(id))).await;
     let filter = match id {
@@ -164,7 +166,7 @@ async fn subscriptions(admin: &Admin, request: Request) -> Result<Answer> {
     if request.needs_emqx4_format() {
         listing.items.iter_mut().for_each(|one| one.topic = one.emqx4_topic().into_owned());
     }
-    if is_counted { Answer::list(&listing, page) } else { Answer::filtered_list(&listing, page) }
+    Answer::filtered_list(&listing, page, hides_count)
 }
 
 /// Returns a page of the subscriptions that pass a filter.
@@ -181,35 +183,29 @@ pub async fn list(
     }
 }
 
-/// Returns the stored id of a client, and a filter as that client would write it. For the client of a tenant, `filter` may also
-/// be in the form of the list of subscriptions, which includes the mount point.
-async fn resolve(admin: &Admin, namespace: &Namespace, id: &str, filter: &str) -> (String, String) {
-    let stored_id = namespace.qualify(id);
-    if mqtt::tenant::is_reserved(&stored_id) {
-        return resolve_mounted(admin, namespace, id, filter).await;
-    }
-    (stored_id, filter.to_owned())
-}
-
-/// Like [`resolve`], for a filter from the list of subscriptions.
-async fn resolve_mounted(admin: &Admin, namespace: &Namespace, id: &str, filter: &str) -> (String, String) {
-    let client = clients::find(admin, namespace, id).await.ok();
-    let unmounted = client.and_then(|client| unmounted_filter(filter, &client.mountpoint));
-    (namespace.qualify(id), unmounted.unwrap_or_else(|| filter.to_owned()))
-}
-
-/// Subscribes a client on any node.
-pub async fn subscribe(
+/// Subscribes a client on any node, or without `options` unsubscribes it. If `is_mounted`, and for the client of a tenant, `filter`
+/// may be in the form of the list of subscriptions, which includes the mount point.
+pub async fn change_one(
     admin: &Admin,
     namespace: &Namespace,
-    id: &str,
-    filter: &str,
-    options: WantedOptions,
+    (id, filter): (&str, &str),
+    is_mounted: bool,
+    options: Option<WantedOptions>,
 ) -> Result<()> {
-    let (client, filter) = resolve(admin, namespace, id, filter).await;
-    check_limits(admin, namespace, id, &filter).await?;
-    let query = SubscribeWith(client, filter, options);
-    if query::change_client(admin, Scope::Cluster, query).await? { Ok(()) } else { Err(Refusal::no_client(id)) }
+    let (stored_id, mut filter) = (namespace.qualify(id), filter.to_owned());
+    if (is_mounted || mqtt::tenant::is_reserved(&stored_id))
+        && let Ok(client) = clients::find(admin, namespace, id).await
+    {
+        filter = unmounted_filter(&filter, &client.mountpoint).unwrap_or(filter);
+    }
+    let has_client = match options {
+        Some(options) => {
+            check_limits(admin, namespace, id, &filter).await?;
+            query::change_client(admin, Scope::Cluster, SubscribeWith(stored_id, filter, options)).await?
+        }
+        None => query::change_client(admin, Scope::Cluster, Unsubscribe(stored_id, filter)).await?,
+    };
+    if has_client { Ok(()) } else { Err(Refusal::no_client(id)) }
 }
 
 /// Refuses a further subscription inside a tenant if the client has reached the limit of its zone, and to the account of a tenant one
@@ -236,13 +232,6 @@ async fn check_limits(admin: &Admin, namespace: &Namespace, id: &str, filter: &s
     Ok(())
 }
 
-/// Unsubscribes a client on any node.
-pub async fn unsubscribe(admin: &Admin, namespace: &Namespace, id: &str, filter: &str) -> Result<()> {
-    let (client, filter) = resolve(admin, namespace, id, filter).await;
-    let query = Unsubscribe(client, filter);
-    if query::change_client(admin, Scope::Cluster, query).await? { Ok(()) } else { Err(Refusal::no_client(id)) }
-}
-
 async fn change(admin: &Admin, change: SubscriptionChange, request: Request) -> Result<Answer> {
     change_subscription(admin, change, &request.body()?, &request).await?;
     Answer::ok()
@@ -257,23 +246,15 @@ async fn change_subscription(
     let Some(Value::String(id)) = &body.clientid else {
         return Err(Refusal::bad_parameter("bad clientid: must be string"));
     };
-    for filter in body.filters(change, request)? {
-        let (client, filter) = match body.mounted {
-            Some(Value::Bool(true)) => resolve_mounted(admin, &request.namespace, id, filter).await,
-            _ => resolve(admin, &request.namespace, id, filter).await,
-        };
-        let has_client = match change {
-            SubscriptionChange::Subscribe => {
-                check_limits(admin, &request.namespace, id, &filter).await?;
-                query::change_client(admin, Scope::Cluster, Subscribe(client, filter, body.qos()?)).await?
+    let (filters, is_mounted) = (body.filters(change, request)?, body.mounted == Some(Value::Bool(true)));
+    let qos = (change == SubscriptionChange::Subscribe).then(|| body.qos()).transpose()?;
+    let options = qos.map(|qos| WantedOptions { qos, ..WantedOptions::default() });
+    for filter in filters {
+        match change_one(admin, &request.namespace, (id, filter), is_mounted, options).await {
+            Err(refusal) if refusal.code == Code::ClientOffline && request.needs_emqx4_format() => {
+                return Err(Refusal { error: "channel_not_found".to_owned(), ..refusal });
             }
-            SubscriptionChange::Unsubscribe => {
-                query::change_client(admin, Scope::Cluster, Unsubscribe(client, filter)).await?
-            }
-        };
-        if !has_client {
-            let error = if request.needs_emqx4_format() { "channel_not_found" } else { "not_found" };
-            return Err(Refusal { error: error.to_owned(), ..Refusal::no_client(id) });
+            outcome => outcome?,
         }
     }
     Ok(())
@@ -292,9 +273,7 @@ async fn change_batch(admin: &Admin, change: SubscriptionChange, request: Reques
     for item in request.body::<Vec<Value>>()? {
         // An item that is not a JSON object gets the error for a missing client id.
         let body: SubscribeBody = serde_json::from_value(item).unwrap_or_default();
-        let code = change_subscription(admin, change, &body, &request)
-            .await
-            .map_or_else(|refusal| refusal.code as u16, |()| 0);
+        let code = change_subscription(admin, change, &body, &request).await.err().map_or(0, |it| it.code as u16);
         let topic = body.topic_text().to_owned();
         results.push(BatchResult { clientid: body.clientid.unwrap_or("undefined".into()), topic, code });
     }
@@ -302,13 +281,9 @@ async fn change_batch(admin: &Admin, change: SubscriptionChange, request: Reques
 }
 
 async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
-    let (node, page) = (&admin.node, request.page()?);
-    let given = |name| request.query(name).filter(|text| !text.is_empty());
-    let topic = request.optional_path_part("topic").or_else(|| given("topic").map(str::to_owned));
-    let wanted_node = given("node").map(|name| match request.scope_of_node(Some(name)) {
-        Scope::Node(other) => other,
-        _ => node.name().to_owned(),
-    });
+    let page = request.page()?;
+    let topic = request.optional_path_part("topic").or_else(|| request.filled_query("topic").map(str::to_owned));
+    let wanted_node = request.filled_query("node").map(|name| request.node_named(name));
     // As in 4.4, the route of a shared group is listed under the group's topic filter, without `$share`.
     let plain: fn(&str) -> &str =
         |filter| broker::routing::routes::split_shared_filter(filter).map_or(filter, |(_, plain)| plain);
@@ -386,10 +361,7 @@ async fn matching_subscriptions(node: &Node, query: &SubscriptionFilter, part: L
 
 /// Returns the subscriptions of these clients, sorted by client id and filter.
 async fn subscriptions_of(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Subscription> {
-    let infos = node.query_all_shards({
-        let ids = Arc::clone(&ids);
-        move |view| view.subscriptions(&ids)
-    });
+    let infos = node.query_all_shards(move |view| view.subscriptions(&ids));
     let mut all: Vec<broker::SubscriptionInfo> = infos.await.into_iter().flatten().collect();
     all.sort_by(|a, b| (&a.client_id, &a.filter).cmp(&(&b.client_id, &b.filter)));
     let subscription = |info: broker::SubscriptionInfo| Subscription {
@@ -415,15 +387,14 @@ async fn local_unsubscribe(node: &Node, id: String, filter: String) -> bool {
     if node.unsubscribe_client(&id, &filter).await {
         return true;
     }
-    let first = ListRange { skip: 0, limit: 1, bytes: usize::MAX };
-    let found = select_clients(node, ClientSelector::ClientId(id.clone()), ListItemKind::Clients, first).await;
+    let ids: Arc<[Arc<str>]> = [id.as_str().into()].into();
     let is_listed = |one: &Subscription| one.topic == filter || one.emqx4_topic() == filter;
-    if !subscriptions_of(node, found.ids.clone()).await.iter().any(is_listed) {
+    if !subscriptions_of(node, ids.clone()).await.iter().any(is_listed) {
         // As in 4.4 it is no error if the client lacks the subscription.
-        return found.count > 0;
+        return is_client_listed(node, &id).await;
     }
     // The list shows a filter with the mount point of its client.
-    let details = node.client_details(found.ids).await;
+    let details = node.client_details(ids).await;
     let Some(own) = details.first().and_then(|(info, ..)| unmounted_filter(&filter, &info.mountpoint)) else {
         return false;
     };

@@ -74,7 +74,7 @@ async fn show(admin: &Admin, request: Request) -> Result<Answer> {
     if request.tenant().is_some_and(|own| own != name) || admin.node.access_control().lists().tenant(&name).is_none() {
         return Err(Refusal::not_found("there is no such tenant"));
     }
-    let (usage, now) = (usage_of(admin, &name), Clock::epoch().0 / 1_000);
+    let (usage, now) = (usage_of(admin, &name), Clock::epoch_secs());
     let mut history = admin.usage.lock().history(&name, now);
     history.retain(|sample| sample.time < now);
     history.push(usage.sample(now));
@@ -126,7 +126,7 @@ pub async fn run_exchange(admin: Arc<Admin>) {
             table.keep_peers(&peers);
             table.measure(node);
             if round == 0 {
-                table.sample(node, Clock::epoch().0 / 1_000);
+                table.sample(node, Clock::epoch_secs());
             }
             signals::update_alarms(node, &table, &mut alarmed);
             signals::update_shared_alarms(node, &table, &mut raised);
@@ -167,8 +167,7 @@ pub async fn run_saving(admin: Arc<Admin>) {
 /// Fetches the ledgers behind the name of a tenant from the peer whose turn it is. Returns the next turn and name. A new node learns in
 /// this way what the nodes have counted that are gone.
 async fn fetch_ledgers(admin: &Admin, (turn, after): (usize, String)) -> (usize, String) {
-    let mut peers = admin.node.cluster_status().await.running_nodes;
-    peers.retain(|peer| peer != admin.node.name());
+    let peers = query::running_peers(&admin.node).await;
     let Some(peer) = peers.get(turn % peers.len().max(1)) else { return Default::default() };
     let page = query::send(&admin.node, peer, query::TIMEOUT, &ReadLedgers(after)).await;
     let mut page = page.and_then(|page| page.ok()).unwrap_or_default();

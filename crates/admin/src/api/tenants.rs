@@ -1,10 +1,9 @@
 //! The endpoints of tenants (ADR 0136).
 
 use auth::{Tenant, TenantLimits, TenantState};
-use management::Admin;
-use management::Policy;
 use management::tenants::changes::{self, TenantChange, TenantDeletion, check_not_deleting};
 use management::tenants::find;
+use management::{Admin, Policy};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -82,7 +81,7 @@ async fn write(admin: &Admin, name: String, change: TenantChange, policy: Policy
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let (mode, (name, _)) = (is_dry_run(&request)?.into(), named_by(admin, &request)?);
-    let (deletion, warnings) = changes::delete(admin, &name, mode, request.consent()).await?;
+    let (deletion, warnings) = changes::delete(admin, &name, mode, request.consent).await?;
     Ok(Answer::data(&deletion)?.with_warnings(&warnings))
 }
 
@@ -90,7 +89,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
 fn is_dry_run(request: &Request) -> Result<bool> {
     request.check_filters(&["dry_run"])?;
     match request.query("dry_run") {
-        None if matches!(request.bytes().trim_ascii(), b"" | b"{}") => Ok(false),
+        None if matches!(request.bytes.trim_ascii(), b"" | b"{}") => Ok(false),
         text => text
             .and_then(|text| text.parse().ok())
             .ok_or_else(|| Refusal::bad_parameter("dry_run is true or false, and belongs into the query")),

@@ -33,7 +33,7 @@ fn all_levels() -> String {
 }
 
 async fn traces(admin: &Admin, _: Request) -> Result<Answer> {
-    Answer::data(&admin.traces.lock().await.own.iter().map(|(trace, _)| trace_json(trace)).collect::<Vec<_>>())
+    Answer::items(admin.traces.lock().await.own.iter().map(|(trace, _)| trace_json(trace)))
 }
 
 async fn start(admin: &Admin, request: Request) -> Result<Answer> {

@@ -108,15 +108,13 @@ async fn groups(admin: &Admin, request: Request) -> Result<Answer> {
         users: lists.users_in(group, kind).filter(|(_, it)| request.namespace.includes(it.tenant())).count(),
     };
     let is_shown = |it: &UserGroup| {
-        !request.is_tenant_account || it.users > 0 || (it.group.is_empty() && it.user_id_type == "username")
+        !request.namespace.is_by_tenant() || it.users > 0 || (it.group.is_empty() && it.user_id_type == "username")
     };
-    Answer::data(&known.into_iter().map(describe).filter(is_shown).collect::<Vec<_>>())
+    Answer::items(known.into_iter().map(describe).filter(is_shown))
 }
 
 async fn progress(_: &Admin, request: Request) -> Result<Answer> {
-    Answer::data(&Vec::from_iter(
-        ImportJob::find(&request.namespace, request.query("id")).iter().map(|job| job.progress()),
-    ))
+    Answer::items(ImportJob::find(&request.namespace, request.query("id")).iter().map(|job| job.progress()))
 }
 
 async fn cancel(_: &Admin, request: Request) -> Result<Answer> {

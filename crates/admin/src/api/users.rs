@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use auth::passwords::LegacyHash;
 use auth::{Kind, User};
-use management::Admin;
-use management::Policy;
 use management::access::check_name;
 use management::access::users::{Secret, UserChange, UserStore};
+use management::{Admin, Policy};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -53,20 +52,11 @@ pub struct UserJson {
 }
 
 impl UserJson {
-    pub fn new(kind: Kind, name: &str, user: &User) -> UserJson {
-        let (created_at, is_superuser, bound_clientid) = (user.created_at, user.is_superuser, user.client_id.clone());
-        let name = |of| (kind == of).then(|| name.to_owned());
-        let (username, clientid) = (name(Kind::Username), name(Kind::ClientId));
-        UserJson {
-            username,
-            clientid,
-            created_at_ms: created_at,
-            created_at,
-            is_superuser,
-            bound_clientid,
-            tenant: user.tenant.clone(),
-            is_platform: user.is_platform,
-        }
+    fn new(kind: Kind, name: &str, user: User) -> UserJson {
+        let User { created_at, is_superuser, client_id: bound_clientid, tenant, is_platform, .. } = user;
+        let [username, clientid] = [Kind::Username, Kind::ClientId].map(|of| (kind == of).then(|| name.to_owned()));
+        let created_at_ms = created_at;
+        UserJson { username, clientid, created_at_ms, created_at, is_superuser, bound_clientid, tenant, is_platform }
     }
 }
 
@@ -152,18 +142,14 @@ async fn list(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
         }
     };
     users.retain(|(_, user)| store.includes(user));
-    let listing = page.select_from(users.into_iter()).map(|(name, user)| UserJson::new(kind, name, &user.decode()));
-    if request.needs_emqx4_format() && name.or(part).is_some() {
-        Answer::filtered_list(&listing, page)
-    } else {
-        Answer::list(&listing, page)
-    }
+    let listing = page.select_from(users.into_iter()).map(|(name, user)| UserJson::new(kind, name, user.decode()));
+    Answer::filtered_list(&listing, page, request.needs_emqx4_format() && name.or(part).is_some())
 }
 
 async fn one(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
     match store_of(admin, kind, &request)?.find(&admin.node, &name) {
-        Some(user) => Answer::data(&UserJson::new(kind, &name, &user)),
+        Some(user) => Answer::data(&UserJson::new(kind, &name, user)),
         None => Answer::data(&json!({})),
     }
 }

@@ -49,7 +49,7 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
 async fn start(admin: &Admin, request: Request) -> Result<Answer> {
     let WatchedFilter { topic } = request.body()?;
     if !mqtt::topic::valid_filter(&topic, None) || broker::routing::routes::split_shared_filter(&topic).is_some() {
-        return Err(Refusal::new(Code::BadTopic, "bad_topic", "that is not a plain topic filter"));
+        return Err(Refusal::bad_topic("that is not a plain topic filter"));
     }
     let id = format!("{:032x}", u128::from_be_bytes(platform::random::bytes()));
     let watch = Watch { id: id.clone(), namespace: request.namespace, filter: topic };
@@ -64,7 +64,7 @@ async fn read(admin: &Admin, request: Request) -> Result<Answer> {
     let watch = find(admin, &request)?;
     // A focus outside the filter would show messages that the audit log does not name.
     let is_inside = |topic: &String| !topic.contains(['+', '#']) && mqtt::topic::matches(&watch.stored_filter(), topic);
-    let focus = request.query("focus").filter(|it| !it.is_empty());
+    let focus = request.filled_query("focus");
     let focus = focus.map(|topic| request.namespace.qualify(topic)).filter(is_inside);
     let mut all = Traffic::default();
     for (node, reply) in ask_members(admin, ReadWatch(watch, focus)).await {
@@ -90,6 +90,5 @@ async fn ask_members<Q: Query>(admin: &Admin, query: Q) -> Vec<(String, Q::Reply
     let mut nodes = query::nodes_in(&admin.node, Scope::Cluster).await;
     // This node reads its part at the same time as the others, not after the wait for a silent one.
     nodes.sort_by_key(|node| node != admin.node.name());
-    let outcomes = query::query_nodes_outcomes(admin, nodes, TIMEOUT, query).await;
-    outcomes.into_iter().filter_map(|(node, outcome)| Some((node, outcome?.ok()?))).collect()
+    query::ask_nodes(admin, nodes, TIMEOUT, query).await
 }

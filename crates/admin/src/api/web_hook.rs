@@ -28,7 +28,7 @@ pub struct WebHookStatus {
 }
 
 async fn status(admin: &Admin, _: Request) -> Result<Answer> {
-    Answer::from_all_nodes(&query::ask_cluster(admin, ReadStatus).await?)
+    Answer::from_all_nodes(query::ask_cluster(admin, ReadStatus).await?)
 }
 
 fn local_status(admin: &Admin) -> WebHookStatus {

@@ -96,7 +96,7 @@ fn change_field(call: &mut CommandCall<'_>) -> Outcome {
 
 /// The password is in a private file. No request returns it.
 fn show_first_password(call: &mut CommandCall<'_>) -> Outcome {
-    let Some(password) = read_first_password(call.api.data_dir()).filter(|_| !call.api.is_remote()) else {
+    let Some(password) = read_first_password(&call.api.node.data_dir).filter(|_| !call.api.is_remote()) else {
         let why = "this host has no such password, as another one was chosen or no node has started here. \
             `flockmq admins password reset` makes a new one";
         return Err(Failure::new("no_first_password", why));

@@ -2,7 +2,7 @@
 //! name the port of another node.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use hyper::client::conn::http1::SendRequest;
 use hyper::{Method, Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use management::namespace::TENANT_PARAMETER;
+use net::http::Client;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -19,7 +20,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use super::failure::{Failure, Refused};
-use super::remote::{self, Server};
+use super::remote::Server;
 use crate::http::socket;
 use crate::rest::answer::TOTAL_HEADER;
 
@@ -51,13 +52,13 @@ pub struct ControlledNode {
 
 /// A client of a node's API. It connects with the first request.
 pub(crate) struct ApiClient {
-    node: ControlledNode,
+    pub node: ControlledNode,
     /// Time limit for requests that change something.
-    change_timeout: Duration,
+    pub change_timeout: Duration,
     connection: Option<(Runtime, SendRequest<Full<Bytes>>)>,
     /// The node on another machine that takes the place of `node`.
     pub(super) server: Option<Arc<Server>>,
-    remote: Option<(Runtime, remote::Connection)>,
+    remote: Option<(Runtime, Client)>,
     /// The members that did not contribute to one of the answers so far, because they are down or did not answer.
     pub silent: BTreeSet<String>,
     /// The warnings from the answers, also from the answer to a failed change.
@@ -114,21 +115,6 @@ impl ApiClient {
     /// True if the node cannot read the files of this machine.
     pub fn is_remote(&self) -> bool {
         self.server.is_some()
-    }
-
-    /// The data directory of the node.
-    pub fn data_dir(&self) -> &Path {
-        &self.node.data_dir
-    }
-
-    /// The name of the node according to its settings.
-    pub fn node_name(&self) -> &str {
-        &self.node.name
-    }
-
-    /// Sets the time limit for requests that change something.
-    pub fn set_change_timeout(&mut self, change_timeout: Duration) {
-        self.change_timeout = change_timeout;
     }
 
     /// Sends a GET request, and returns the field `data` of the answer.

@@ -1,5 +1,6 @@
 //! Commands about bans: `banned`.
 
+use platform::Clock;
 use serde_json::Value;
 
 use super::command::{Command, command};
@@ -21,7 +22,7 @@ pub(super) const COMMANDS: &[Command] = &[
 /// Reads a duration or a time. A number of ten digits is a time, and one that looks like a date is refused.
 fn end_of_ban(text: &str) -> Result<Value, String> {
     // The current time is rounded up, so that the ban does not end early.
-    let now = platform::Clock::epoch().0 / 1_000 + 1;
+    let now = Clock::epoch_secs() + 1;
     let is_time = match text.parse::<u64>() {
         Ok(number @ 20_000_101..=20_991_231) => {
             (1..=12).contains(&(number / 100 % 100)) && (1..=31).contains(&(number % 100))

@@ -229,7 +229,7 @@ impl CommandCall<'_> {
         progress: impl Fn(&mut ApiClient) -> Option<String>,
     ) -> Result<T, Failure> {
         let mut job = self.api.with_new_connection();
-        job.set_change_timeout(limit);
+        job.change_timeout = limit;
         let (done, answer) = channel();
         thread::scope(|scope| {
             scope.spawn(move || drop(done.send((request(&mut job), job.warnings))));

@@ -103,7 +103,7 @@ fn join_progress(&JoinProgress { retained, session_bytes, session_bytes_total }:
 pub(crate) fn leave(call: &mut CommandCall<'_>, status_text: StatusText) -> Outcome {
     let progress = |api: &mut ApiClient| {
         let (nodes, _) = api.get_from_all_nodes::<NodeDurable>("/api/v4/durable_sessions").ok()?;
-        leave_progress(&nodes.into_iter().find(|it| it.node == api.node_name())?)
+        leave_progress(&nodes.into_iter().find(|it| it.node == api.node.name)?)
     };
     let change = call.post_with_progress(&call.request()?.0, None, CHANGE_LIMIT, progress)?;
     print_change(call, &change, status_text, "Leave the cluster successfully.")

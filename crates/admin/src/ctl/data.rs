@@ -59,7 +59,7 @@ fn export(call: &mut CommandCall<'_>) -> Outcome {
     let file: ExportFile = call.post_with_progress(&call.request()?.0, None, JOB_TIMEOUT, progress)?;
     let path = match call.api.is_remote() {
         true => format!("data/backup/{} of {}", file.filename, file.node),
-        false => call.api.data_dir().join("backup").join(&file.filename).display().to_string(),
+        false => call.api.node.data_dir.join("backup").join(&file.filename).display().to_string(),
     };
     call.print(&file, format!("The emqx data has been successfully exported to {path}.\n"))?;
     Ok(call.err.write_all(if call.json { "" } else { NOT_EXPORTED }.as_bytes())?)

@@ -25,11 +25,6 @@ pub(crate) struct Server {
     files: ClientTls,
 }
 
-/// A client that has found the server to be a node that accepts the key.
-pub(crate) struct Connection {
-    client: Client,
-}
-
 impl Server {
     /// Returns the server that the options or their variables name, or `None` for the node of this machine.
     pub fn chosen(given: &Value) -> Result<Option<Server>, Failure> {
@@ -73,32 +68,32 @@ impl Server {
     }
 
     /// An older node would take the same requests in another sense, so the first one only asks for the format.
-    pub async fn connect(&self) -> Result<Connection, Failure> {
+    pub async fn connect(&self) -> Result<Client, Failure> {
         let client = Client::new(&self.url, &self.files).map_err(|why| Failure::new("bad_certificate", why))?;
-        let connection = Connection { client: client.without_redirects() };
+        let client = client.without_redirects();
         let answer =
-            self.request(&connection, &Method::GET, "/api/v4/brokers/self", ("text/plain", ""), GREETING_LIMIT).await?;
+            self.request(&client, &Method::GET, "/api/v4/brokers/self", ("text/plain", ""), GREETING_LIMIT).await?;
         if answer.headers().get(APPLIED).is_none_or(|applied| applied != EXTENDED) {
             let why = format!("{} is no HTTP port of FlockMQ 0.6 or later; it answers {}", self.url, answer.status());
             return Err(Failure::new("not_supported", why));
         }
-        if answer.status() == StatusCode::FORBIDDEN { Ok(connection) } else { check(answer).await.map(|_| connection) }
+        if answer.status() == StatusCode::FORBIDDEN { Ok(client) } else { check(answer).await.map(|_| client) }
     }
 
     pub async fn send(
         &self,
-        connection: &Connection,
+        client: &Client,
         method: &Method,
         path: &str,
         body: (&str, &str),
         limit: Duration,
     ) -> Result<Response, Failure> {
-        check(self.request(connection, method, path, body, limit).await?).await
+        check(self.request(client, method, path, body, limit).await?).await
     }
 
     async fn request(
         &self,
-        Connection { client }: &Connection,
+        client: &Client,
         method: &Method,
         path: &str,
         (media_type, body): (&str, &str),

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use hyper::Method;
+use platform::Clock;
 use platform::format::size;
 use serde_json::{Value, json};
 
@@ -53,7 +54,7 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 fn ago(text: &str) -> Result<Value, String> {
-    Ok((platform::Clock::epoch().0 / 1_000).saturating_sub(config::human::age(text)?.as_secs()).into())
+    Ok(Clock::epoch_secs().saturating_sub(config::human::age(text)?.as_secs()).into())
 }
 
 fn bytes(text: &str) -> Result<Value, String> {

@@ -1,6 +1,7 @@
 //! Commands about traces of clients, topics and addresses: `trace` for this node, `traces` for all nodes.
 
 use hyper::Method;
+use platform::Clock;
 use platform::format::rfc3339;
 use serde_json::{Value, json};
 
@@ -100,7 +101,7 @@ fn start_cluster_trace(call: &mut CommandCall<'_>, kind: &str, argument: &str) -
                 .with_text(format!("[error] {}\n", escape_control_characters(&message)))
         })
     };
-    let end_at = rfc3339(platform::Clock::epoch().0 / 1000 + call.value("Seconds").map_or(Ok(SECONDS_DEFAULT), read)?);
+    let end_at = rfc3339(Clock::epoch_secs() + call.value("Seconds").map_or(Ok(SECONDS_DEFAULT), read)?);
     let body = json!({"name": call.arg("Name"), "type": kind, kind: call.arg(argument), "end_at": end_at});
     let [name, subject] = ["Name", argument].map(|name| printable(&call.given[name]));
     match call.api.send::<Value>(Method::POST, &call.request()?.0, Some(body)) {

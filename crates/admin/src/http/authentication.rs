@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
-use auth::{Account, AccountKind, Role, passwords};
+use auth::{AccountKind, passwords};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Extension, Request, State};
@@ -33,7 +33,8 @@ use super::roles::{needed_role, reaches_accounts};
 use super::{cookie, cross_site, tenancy};
 use crate::api::audit::{self, Author};
 use crate::api::dashboard_sessions;
-use crate::rest::request::{AccountName, AccountTenant, ApiKeyMarker, HttpPortMarker};
+use crate::rest::Principal;
+use crate::rest::request::HttpPortMarker;
 
 /// Authenticates the requests to a port.
 pub(crate) struct Authenticator {
@@ -66,41 +67,6 @@ impl IntoResponse for AuthFailure {
             AuthFailure::KnownPassword(advice) => unauthorized(&advice),
             AuthFailure::Paused(seconds) => too_many_requests("Too many wrong passwords from this address.", seconds),
         }
-    }
-}
-
-/// An account that has logged in.
-#[derive(Clone)]
-pub(crate) struct Principal {
-    pub name: String,
-    pub role: Role,
-    pub kind: AccountKind,
-    pub tenant: Option<String>,
-}
-
-impl From<sso::Person> for Principal {
-    fn from(sso::Person { name, role, tenant }: sso::Person) -> Principal {
-        Principal { name, role, kind: AccountKind::User, tenant }
-    }
-}
-
-impl Principal {
-    fn new(kind: AccountKind, name: &str, account: Account) -> Principal {
-        Principal { name: name.to_owned(), role: account.role, kind, tenant: account.tenant }
-    }
-
-    /// The answer to a login. Only the account of a tenant has the field `tenant`.
-    pub(super) fn to_json(&self) -> serde_json::Value {
-        let mut json = json!({"username": self.name, "role": self.role});
-        if let Some(tenant) = &self.tenant {
-            json["tenant"] = json!(tenant);
-        }
-        json
-    }
-
-    /// The answer to a request that needs a higher role.
-    pub fn refusal_text(&self) -> String {
-        format!("The account {} has the role {:?}, which may not do this.", self.name, self.role)
     }
 }
 
@@ -227,7 +193,7 @@ fn verify_password(hash: &str, password: &str) -> bool {
     is_right && known.is_some()
 }
 
-/// Middleware that admits a request if its credentials are valid and its account has the required role.
+/// Middleware that admits a request if its credentials are valid and its account has the required role. It audits changes.
 pub(super) async fn authorize_request(
     State(authenticator): State<Arc<Authenticator>>,
     Extension(peer): Extension<Peer>,
@@ -257,44 +223,20 @@ pub(super) async fn authorize_request(
             return with_security_headers(refused);
         }
     };
-    let own = principal.tenant.clone();
-    let answer = answer_account(&authenticator, principal, peer, request, next);
-    let answer = authenticator.admin.tenant_rates.run(own.as_deref(), answer).await;
-    with_security_headers(answer.unwrap_or_else(|| too_many_requests(request_rate::TOO_MANY, 1)))
-}
-
-/// Answers a request if the account has the role for it, and writes a change to the audit log.
-async fn answer_account(
-    authenticator: &Authenticator,
-    principal: Principal,
-    peer: Peer,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    let from = client_address_text(&authenticator.admin, peer, request.headers());
-    let tenant = tenancy::audited_tenant(principal.tenant.as_deref(), request.uri());
-    let is_api_key = principal.kind != authenticator.kind;
-    let response = if principal.role < needed_role(&method, &path, &principal.name) {
-        (StatusCode::FORBIDDEN, principal.refusal_text()).into_response()
-    } else if is_api_key && reaches_accounts(&path) {
-        (StatusCode::FORBIDDEN, "An API key cannot reach accounts and keys.").into_response()
-    } else {
-        if is_api_key {
-            request.extensions_mut().insert(ApiKeyMarker);
+    let (admin, own) = (&authenticator.admin, principal.tenant.clone());
+    let author = Author::new(&principal, request.uri(), client_address_text(admin, peer, request.headers()));
+    let answer = audit::audited(admin, author, request, |mut request| async {
+        if principal.role < needed_role(&method, &path, &principal.name) {
+            return (StatusCode::FORBIDDEN, principal.refusal_text()).into_response();
         }
-        request.extensions_mut().insert(AccountName(principal.name.clone()));
-        if let Some(own) = &principal.tenant {
-            request.extensions_mut().insert(AccountTenant(own.clone()));
+        if principal.kind != authenticator.kind && reaches_accounts(&path) {
+            return (StatusCode::FORBIDDEN, "An API key cannot reach accounts and keys.").into_response();
         }
-        request.extensions_mut().insert(principal.role);
+        request.extensions_mut().insert(principal);
         next.run(request).await
-    };
-    if !audit::is_audited(&method, &path) {
-        return response;
-    }
-    let author = Author { account: principal.name, tenant, is_tenant_account: principal.tenant.is_some(), from };
-    audit::write_audit_entry(&authenticator.admin, author, &method, &path, response).await
+    });
+    let answer = admin.tenant_rates.run(own.as_deref(), answer).await;
+    with_security_headers(answer.unwrap_or_else(|| too_many_requests(request_rate::TOO_MANY, 1)))
 }
 
 /// Returns the address for which a request counts: that of the socket, or the one that a trusted proxy names.
@@ -320,8 +262,7 @@ pub(super) struct LoginJson {
 
 /// `GET /api/v4/auth`: the account of a browser that has logged in.
 pub(super) async fn current_login(State(authenticator): State<Arc<Authenticator>>, headers: HeaderMap) -> Response {
-    let principal = authenticator.principal_from_cookie(&headers).await;
-    let data = principal.map(|principal| principal.to_json());
+    let data = authenticator.principal_from_cookie(&headers).await.as_ref().map(Principal::to_json);
     Json(json!({"code": 0, "data": data})).into_response()
 }
 

@@ -1,6 +1,5 @@
 //! Accepts and serves the connections of an HTTP port, with or without TLS.
 
-use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener as StdListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,15 +10,12 @@ use axum::extract::Request;
 use axum::http::uri::PathAndQuery;
 use axum::http::{Method, Uri};
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
 use management::ports::PortOptions;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio_rustls::TlsAcceptor;
-use tower_service::Service;
 
-use super::socket::limited_http1_builder;
+use super::socket::serve_connection;
 
 /// Time limit for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,21 +51,17 @@ pub async fn serve(listener: StdListener, router: Router, limits: PortOptions) -
         let own = stream.local_addr().map(|own| own.ip());
         let is_this_host = address.ip().to_canonical().is_loopback() || own.is_ok_and(|own| own == address.ip());
         let peer = Peer { address, is_this_host, is_encrypted: acceptor.is_some() };
-        let router = router.clone();
-        let closed = closed.clone();
+        let (router, closed) = (router.clone(), closed.clone());
+        let prepare = move |request: &mut Request<Incoming>| prepare(request, peer);
         let counted = OpenConnectionGuard::new(&limits.connections);
         platform::task::spawn(async move {
             let _ = stream.set_nodelay(true);
             match acceptor {
-                None => serve_connection(stream, peer, router, closed).await,
+                None => serve_connection(stream, router, closed, prepare).await,
                 Some(acceptor) => match tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
-                    Ok(Ok(stream)) => serve_connection(stream, peer, router, closed).await,
-                    Ok(Err(error)) => {
-                        tracing::debug!(%error, peer = %address, "HTTP port: no TLS handshake")
-                    }
-                    Err(_) => {
-                        tracing::debug!(peer = %address, "HTTP port: the TLS handshake took too long")
-                    }
+                    Ok(Ok(stream)) => serve_connection(stream, router, closed, prepare).await,
+                    Ok(Err(error)) => tracing::debug!(%error, peer = %address, "HTTP port: no TLS handshake"),
+                    Err(_) => tracing::debug!(peer = %address, "HTTP port: the TLS handshake took too long"),
                 },
             }
             drop((permit, counted));
@@ -93,38 +85,17 @@ impl Drop for OpenConnectionGuard {
     }
 }
 
-async fn serve_connection(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    peer: Peer,
-    router: Router,
-    mut closed: watch::Receiver<()>,
-) {
-    let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
-        // 4.4 ignores empty segments of a path.
-        if let Some(uri) = without_empty_segments(request.uri()) {
-            *request.uri_mut() = uri;
-        }
-        // A GET may have its parameters in the body, if they are too long for an address. A browser sends no body with that method.
-        if request.method() == Method::POST
-            && request.headers().get("x-http-method-override").is_some_and(|it| it == "GET")
-        {
-            *request.method_mut() = Method::GET;
-        }
-        request.extensions_mut().insert(peer);
-        let answer = router.clone().call(request);
-        async move { Ok::<_, Infallible>(answer.await.unwrap_or_else(|never| match never {})) }
-    });
-    let mut connection = std::pin::pin!(limited_http1_builder().serve_connection(TokioIo::new(stream), service));
-    let ended = tokio::select! {
-        ended = &mut connection => ended,
-        _ = closed.changed() => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
-        }
-    };
-    if let Err(error) = ended {
-        tracing::debug!(%error, "HTTP port: connection ended");
+fn prepare(request: &mut Request<Incoming>, peer: Peer) {
+    // 4.4 ignores empty segments of a path.
+    if let Some(uri) = without_empty_segments(request.uri()) {
+        *request.uri_mut() = uri;
     }
+    // A GET may have its parameters in the body, if they are too long for an address. A browser sends no body with that method.
+    if request.method() == Method::POST && request.headers().get("x-http-method-override").is_some_and(|it| it == "GET")
+    {
+        *request.method_mut() = Method::GET;
+    }
+    request.extensions_mut().insert(peer);
 }
 
 fn without_empty_segments(uri: &Uri) -> Option<Uri> {

@@ -9,31 +9,26 @@ use axum::http::{Method, StatusCode};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, get, on, post};
-use management::Admin;
 use management::audit::change::Details;
-use management::concealing;
 use management::ports::PortServer;
 use management::refusal::{Code, Refusal};
+use management::{Admin, concealing};
 
 use super::authentication::{self, Authenticator};
-use super::connections;
 use super::paths::{is_about_accounts, is_path_available};
 use super::preferences::{self, STRICT, prefers};
 use super::socket::HostUser;
 use super::stray_tenant::RequestParts;
 use super::tenancy::{self, Denial, TENANT_BODY_BYTES_MAX};
-use super::{pages, selection, single_sign_on};
+use super::{connections, pages, selection, single_sign_on};
 use crate::api::closing_acl::OpenAcl;
 use crate::api::manifest::APPLY_PATH;
 use crate::api::topics::endpoints;
 use crate::api::{audit, security};
-use crate::rest::Answer;
 use crate::rest::endpoint::Endpoint;
-use crate::rest::errors::http_error;
-use crate::rest::errors::{emqx4_response, socket_response, strict_response};
-use crate::rest::majority;
-use crate::rest::request::{self, AccountName, AccountTenant, HttpPortMarker, Request};
-use crate::rest::silent;
+use crate::rest::errors::{emqx4_response, http_error, socket_response, strict_response};
+use crate::rest::request::{self, HttpPortMarker, Request};
+use crate::rest::{Answer, Principal, majority, silent};
 use crate::v5::serve::{serve_port, serve_socket};
 
 /// Maximum size of a request body, in bytes, as in 4.4. Bodies are only read after authentication.
@@ -80,16 +75,10 @@ pub fn for_socket(admin: &Arc<Admin>) -> Router {
 
 /// Middleware that writes change requests on the Unix socket to the audit log.
 async fn audit_socket_request(State(admin): State<Arc<Admin>>, mut request: HttpRequest, next: Next) -> Response {
-    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    let account = request.extensions().get::<HostUser>().map(HostUser::name).unwrap_or_default();
-    request.extensions_mut().insert(AccountName(account.clone()));
-    let tenant = tenancy::audited_tenant(None, request.uri());
-    let answer = next.run(request).await;
-    if !audit::is_audited(&method, &path) {
-        return answer;
-    }
-    let author = audit::Author { account, tenant, is_tenant_account: false, from: "socket".to_owned() };
-    audit::write_audit_entry(&admin, author, &method, &path, answer).await
+    let owner = Principal::owner(request.extensions().get::<HostUser>().map(HostUser::name).unwrap_or_default());
+    let author = audit::Author::new(&owner, request.uri(), "socket".to_owned());
+    request.extensions_mut().insert(owner);
+    audit::audited(&admin, author, request, |request| next.run(request)).await
 }
 
 /// Returns a router with the endpoints whose paths `is_here` accepts.
@@ -117,7 +106,7 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
         return pages::not_found().await;
     }
     let is_on_port = port.is_some();
-    let own = http.extensions().get::<AccountTenant>().map(|AccountTenant(name)| name.clone());
+    let own = http.extensions().get::<Principal>().and_then(|caller| caller.tenant.clone());
     match tenancy::admit(&admin.node, own.as_deref(), http.uri(), endpoint.audience) {
         Ok(namespace) => drop(http.extensions_mut().insert(namespace)),
         Err(Denial { status, message }) if is_on_port || is_strict => return (status, message).into_response(),
@@ -148,7 +137,7 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     let named = RequestParts {
         method: &endpoint.method,
         uri: &uri,
-        body: request.bytes(),
+        body: &request.bytes,
         route: endpoint.path,
         audience: endpoint.audience,
         merges_query: is_classic,
@@ -163,7 +152,7 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     let details = if has_details { Details::from_request_body(request.body().unwrap_or_else(dry_run)) } else { None };
     // The warning names listeners and settings of the platform.
     let stored = security::stored_change(endpoint, &request).filter(|_| own.is_none());
-    let hides_constants = !request.is_administrator && concealing::is_needed_for(endpoint.path);
+    let hides_constants = request.caller.role < auth::Role::Administrator && concealing::is_needed_for(endpoint.path);
     let was_open = is_change && security::admits_local_strangers(&admin);
     let open_acl = if is_change { OpenAcl::before(&admin, endpoint.path, &request.namespace).await } else { None };
     let mut outcome = silent::with_node_tracking(selection::call_handler(endpoint, &admin, request)).await;

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::paths::OPEN;
 use crate::api::topics::endpoints;
 use crate::rest::request::unknown_filter_message;
-use crate::rest::{Answer, Endpoint, Listing, Page, Request, Result, Scope};
+use crate::rest::{Answer, Endpoint, Listing, Page, Request, Result};
 
 /// Maximum number of warnings in an answer.
 const WARNINGS_MAX: usize = 20;
@@ -77,7 +77,7 @@ impl ListPostFilter {
                 "page" | "limit" | "node" | "topic" if fields.is_some() && value.is_empty() => {}
                 "page" | "limit" if fields.is_some() => selection.add_paging(endpoint, request, &name, &value),
                 "node" if is_field => selection.add_node_filter(endpoint, admin, request, &value).await,
-                "node" if fields.is_some() && has_per_node_path(endpoint) => request.set_node(value),
+                "node" if fields.is_some() && has_per_node_path(endpoint) => drop(request.path.insert(name, value)),
                 "topic" if is_field => selection.fields.push((name, value)),
                 _ => selection.warn(unknown_filter_message(&name, endpoint.types.query)),
             }
@@ -102,10 +102,7 @@ impl ListPostFilter {
     }
 
     async fn add_node_filter(&mut self, endpoint: &Endpoint, admin: &Admin, request: &mut Request, name: &str) {
-        let name = match request.scope_of_node(Some(name)) {
-            Scope::Node(other) => other,
-            _ => admin.node.name().to_owned(),
-        };
+        let name = request.node_named(name);
         let is_running = admin.node.cluster_status().await.running_nodes.contains(&name);
         if !is_running {
             self.warn(format!("{name} is not a running member of this cluster"));
@@ -113,7 +110,7 @@ impl ListPostFilter {
         // Paged lists are long, so let the handler query only the named node, in place of filtering the whole list.
         if endpoint.types.has_pages && has_per_node_path(endpoint) {
             self.is_empty = !is_running;
-            request.set_node(name);
+            request.path.insert("node".to_owned(), name);
         } else {
             self.fields.push(("node".to_owned(), name));
         }

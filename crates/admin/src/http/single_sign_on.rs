@@ -8,7 +8,7 @@ use std::time::Instant;
 use axum::body::Bytes;
 use axum::extract::{Extension, State};
 use axum::http::header::SET_COOKIE;
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
@@ -20,12 +20,13 @@ use serde_json::json;
 use sso::{Attempt, Callback, Claims, Failure, ProviderCache, Purpose, person_name};
 
 use self::limits::Limits;
-use super::authentication::{Principal, client_address, client_address_text};
+use super::authentication::{client_address, client_address_text};
 use super::connections::Peer;
 use super::cookie;
 use super::paths::{SSO_CALLBACK, SSO_LOGIN};
 use crate::api::audit::{self, Author};
 use crate::api::dashboard_sessions;
+use crate::rest::Principal;
 
 /// Time that a person has for the login at the provider.
 const ATTEMPT_SECONDS: u32 = 600;
@@ -137,12 +138,7 @@ async fn finish(
     let details = Details::from_request_body(json!({"id": subject, "role": principal.role})).map(Extension);
     let answer =
         (AppendHeaders([session, end_of_attempt]), details, Json(json!({"code": 0, "data": principal.to_json()})));
-    let author = Author {
-        account: principal.name,
-        is_tenant_account: principal.tenant.is_some(),
-        tenant: principal.tenant,
-        from,
-    };
+    let author = Author::new(&principal, &Uri::from_static(SSO_CALLBACK), from);
     audit::write_audit_entry(&logins.admin, author, &Method::POST, SSO_CALLBACK, answer.into_response()).await
 }
 

@@ -2,18 +2,21 @@
 //! and has limits against callers that send too much or nothing.
 
 use std::ffi::OsString;
-use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::os::unix::net::{UnixListener as StdListener, UnixStream as StdStream};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, os::fd::AsRawFd};
+use std::{fs, io};
 
 use axum::Router;
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -133,7 +136,7 @@ fn listen_in(directory: &Path) -> io::Result<StdListener> {
     Ok(listener)
 }
 
-/// Creates the socket without a staging directory, for which a full disk has no space. [`is_allowed`] refuses other users
+/// Creates the socket without a staging directory, for which a full disk has no space. [`allowed_user`] refuses other users
 /// who connect before the permissions are set.
 fn listen_without_staging(directory: &Path) -> io::Result<StdListener> {
     let path = directory.join(SOCKET_NAME);
@@ -181,10 +184,11 @@ pub async fn serve(socket: ControlSocket, router: Router, stop: impl Future<Outp
         };
         while connections.try_join_next().is_some() {}
         match accepted {
-            Ok((stream, _)) if is_allowed(&stream, socket.owner) => {
+            Ok((stream, _)) if let Some(user) = allowed_user(&stream, socket.owner) => {
                 let (router, closed) = (router.clone(), closed.clone());
                 connections.spawn(async move {
-                    serve_connection(stream, router, closed).await;
+                    serve_connection(stream, router, closed, move |request| _ = request.extensions_mut().insert(user))
+                        .await;
                     drop(permit);
                 });
             }
@@ -202,21 +206,10 @@ pub async fn serve(socket: ControlSocket, router: Router, stop: impl Future<Outp
     let _ = tokio::time::timeout(DRAIN_TIMEOUT, drained).await;
 }
 
-/// True if the caller is the owner of the node, or root. The permissions of the file ensure the same, but somebody may have
-/// changed them.
-fn is_allowed(stream: &UnixStream, owner: u32) -> bool {
-    stream.peer_cred().is_ok_and(|peer| peer.uid() == owner || peer.uid() == 0)
-}
-
-/// Returns an HTTP/1 server configuration with limits against callers that send too much or nothing.
-pub(super) fn limited_http1_builder() -> http1::Builder {
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new())
-        .header_read_timeout(HEAD_TIMEOUT)
-        .max_buf_size(HEAD_BYTES_MAX)
-        // A client may shut down its sending half after the request and still read the answer.
-        .half_close(true);
-    http
+/// Returns the caller if that is the owner of the node, or root. The permissions of the file ensure the same, but somebody may
+/// have changed them.
+fn allowed_user(stream: &UnixStream, owner: u32) -> Option<HostUser> {
+    stream.peer_cred().ok().map(|peer| peer.uid()).filter(|uid| [owner, 0].contains(uid)).map(HostUser)
 }
 
 /// The operating system user at the other end of a Unix socket connection.
@@ -236,14 +229,22 @@ impl HostUser {
     }
 }
 
-async fn serve_connection(stream: UnixStream, router: Router, mut closed: watch::Receiver<()>) {
-    let user = stream.peer_cred().map(|peer| HostUser(peer.uid())).ok();
-    let service = hyper::service::service_fn(move |mut request: hyper::Request<hyper::body::Incoming>| {
-        user.map(|user| request.extensions_mut().insert(user));
+/// Serves the requests of a connection, with limits against callers that send too much or nothing. Once the sender of `closed` is
+/// dropped, it ends after the current request.
+pub(super) async fn serve_connection(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    router: Router,
+    mut closed: watch::Receiver<()>,
+    prepare: impl Fn(&mut Request<Incoming>),
+) {
+    let service = hyper::service::service_fn(move |mut request| {
+        prepare(&mut request);
         router.clone().call(request)
     });
-    let connection = limited_http1_builder().serve_connection(TokioIo::new(stream), service);
-    tokio::pin!(connection);
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
+    // A client may shut down its sending half after the request and still read the answer.
+    let mut connection = std::pin::pin!(http.half_close(true).serve_connection(TokioIo::new(stream), service));
     let result = tokio::select! {
         result = connection.as_mut() => result,
         _ = closed.changed() => {
@@ -252,7 +253,7 @@ async fn serve_connection(stream: UnixStream, router: Router, mut closed: watch:
         }
     };
     if let Err(error) = result {
-        tracing::debug!(%error, "control socket: connection ended");
+        tracing::debug!(%error, "an HTTP connection of the API has ended");
     }
 }
 

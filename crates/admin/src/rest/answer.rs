@@ -1,19 +1,17 @@
 //! Answers to requests that succeed: JSON in the envelope of the REST API v4, or text.
 
-use axum::body::Body;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use management::Scope;
-use management::refusal::{Code, Refusal, Result};
-use management::silent;
+use management::refusal::{Refusal, Result};
+use management::{Scope, silent};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::errors::json_response;
 use crate::rest::page::{Listing, Page};
 
-/// The header with the number of an [`Answer::Lines`].
+/// The header with the expected number of items in an answer that is streamed.
 pub const TOTAL_HEADER: &str = "x-total-count";
 
 #[derive(Debug)]
@@ -23,12 +21,8 @@ pub enum Answer {
     /// A complete JSON document.
     Json(Vec<u8>),
     Text(StatusCode, String),
-    /// A ZIP archive with this file name.
-    Archive(String, Body),
     /// A CSV file: its name and its text.
     Csv(String, String),
-    /// A stream of JSON Lines, with the expected number of items.
-    Lines(u64, Body),
     /// A file that is read while it is sent.
     File(Response),
 }
@@ -55,16 +49,8 @@ impl<T: Clone> OfNode<T> {
     }
 }
 
-#[derive(Serialize)]
-struct Envelope<'a, T, M> {
-    code: u16,
-    data: &'a T,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    meta: Option<M>,
-}
-
 #[derive(Serialize, JsonSchema)]
-pub(super) struct PageMeta<'a> {
+pub(super) struct PageMeta {
     page: usize,
     limit: usize,
     /// -1 if it is not told.
@@ -72,24 +58,27 @@ pub(super) struct PageMeta<'a> {
     hasnext: bool,
     /// Lists that 4.4 has too have this field only if a node is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
-    silent: Option<&'a [String]>,
+    silent: Option<Vec<String>>,
+}
+
+impl PageMeta {
+    fn new(page: Page, shown: usize, count: usize) -> PageMeta {
+        let hasnext = page.skip().saturating_add(shown) < count && (page.limit == 0 || shown > 0);
+        let silent = Some(silent::missing_nodes()).filter(|silent| !silent.is_empty());
+        PageMeta { page: page.page, limit: page.limit, count: count.try_into().unwrap_or(i64::MAX), hasnext, silent }
+    }
 }
 
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "GatheredMeta")]
-pub(super) struct SilentMeta<'a> {
-    silent: &'a [String],
+pub(super) struct SilentMeta {
+    silent: Vec<String>,
 }
 
 impl Answer {
     /// `{"code":0,"data":{"result":"ok"}}`, and on the ports `{"code":0}`.
     pub fn ok() -> Result<Answer> {
         Ok(Answer::Done)
-    }
-
-    /// [`Answer::ok`], with `warnings` beside its data if there are any.
-    pub fn ok_with_warnings(warnings: &[String]) -> Result<Answer> {
-        Ok(Answer::Done.with_warnings(warnings))
     }
 
     /// Adds `warnings` to a JSON answer, if there are any. Text and archive answers are returned unchanged.
@@ -121,50 +110,37 @@ impl Answer {
 
     /// Returns `{"code":0,"data":…}`, with `"meta":{"silent":[…]}` if a member has not answered.
     pub fn data<T: Serialize>(data: &T) -> Result<Answer> {
-        let silent = silent::missing_nodes();
-        let meta = (!silent.is_empty()).then_some(SilentMeta { silent: &silent });
-        Answer::from_envelope(&Envelope { code: 0, data, meta })
+        Answer::envelope(data, Some(SilentMeta { silent: silent::missing_nodes() }).filter(|it| !it.silent.is_empty()))
+    }
+
+    /// Like [`Answer::data`], for a list without pages.
+    pub fn items<T: Serialize>(items: impl IntoIterator<Item = T>) -> Result<Answer> {
+        Answer::data(&Vec::from_iter(items))
     }
 
     /// Returns items from all nodes as `{"code":0,"data":[…],"meta":{"silent":[…]}}`. `silent` lists the missing members.
-    pub fn from_all_nodes<T: Serialize>(items: &[T]) -> Result<Answer> {
-        Answer::from_envelope(&Envelope {
-            code: 0,
-            data: &items,
-            meta: Some(SilentMeta { silent: &silent::missing_nodes() }),
-        })
+    pub fn from_all_nodes<T: Serialize>(items: impl IntoIterator<Item = T>) -> Result<Answer> {
+        Answer::envelope(&Vec::from_iter(items), Some(SilentMeta { silent: silent::missing_nodes() }))
     }
 
     /// Returns one page of a list as `{"code":0,"data":[…],"meta":…}`.
     pub fn list<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Answer> {
-        let silent = silent::missing_nodes();
-        let silent = Some(&*silent).filter(|silent| !silent.is_empty());
-        Answer::list_with_meta(listing, page, i64::try_from(listing.count).unwrap_or(i64::MAX), silent)
+        Answer::filtered_list(listing, page, false)
     }
 
     /// Like [`Answer::list`], but `meta.silent` is present even if all members have answered.
     pub fn cluster_list<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Answer> {
-        let count = i64::try_from(listing.count).unwrap_or(i64::MAX);
-        Answer::list_with_meta(listing, page, count, Some(&silent::missing_nodes()))
+        let meta = PageMeta {
+            silent: Some(silent::missing_nodes()),
+            ..PageMeta::new(page, listing.items.len(), listing.count)
+        };
+        Answer::envelope(&listing.items, Some(meta))
     }
 
-    /// Like [`Answer::list`], but with a count of -1, as EMQ X 4.4 returns for a filtered list.
-    pub fn filtered_list<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Answer> {
-        let silent = silent::missing_nodes();
-        let silent = Some(&*silent).filter(|silent| !silent.is_empty());
-        Answer::list_with_meta(listing, page, -1, silent)
-    }
-
-    fn list_with_meta<T: Serialize>(
-        listing: &Listing<T>,
-        page: Page,
-        count: i64,
-        silent: Option<&[String]>,
-    ) -> Result<Answer> {
-        let hasnext = page.skip().saturating_add(listing.items.len()) < listing.count
-            && (page.limit == 0 || !listing.items.is_empty());
-        let meta = PageMeta { page: page.page, limit: page.limit, count, hasnext, silent };
-        Answer::from_envelope(&Envelope { code: 0, data: &listing.items, meta: Some(meta) })
+    /// Like [`Answer::list`]. EMQ X 4.4 hides the count of most filtered lists.
+    pub fn filtered_list<T: Serialize>(listing: &Listing<T>, page: Page, hides_count: bool) -> Result<Answer> {
+        let meta = PageMeta::new(page, listing.items.len(), listing.count);
+        Answer::envelope(&listing.items, Some(if hides_count { PageMeta { count: -1, ..meta } } else { meta }))
     }
 
     /// Answers with one item per node: a list of rows if the scope is the cluster, or the item itself for a single node.
@@ -174,15 +150,18 @@ impl Answer {
         row: impl Fn((String, T)) -> R,
     ) -> Result<Answer> {
         match scope {
-            Scope::Cluster => Answer::data(&items.into_iter().map(row).collect::<Vec<_>>()),
+            Scope::Cluster => Answer::items(items.into_iter().map(row)),
             Scope::ThisNode | Scope::Node(_) => Answer::data(&items.pop().map(|(_, item)| item)),
         }
     }
 
-    fn from_envelope<T: Serialize, M: Serialize>(envelope: &Envelope<'_, T, M>) -> Result<Answer> {
-        serde_json::to_vec(envelope)
-            .map(Answer::Json)
-            .map_err(|error| Refusal::new(Code::Unknown, "failed", format!("the answer cannot be written: {error}")))
+    fn envelope(data: &impl Serialize, meta: Option<impl Serialize>) -> Result<Answer> {
+        let mut body = br#"{"code":0,"data":"#.to_vec();
+        let unwritable = |error| Refusal::failed(format!("the answer cannot be written: {error}"));
+        serde_json::to_writer(&mut body, data).map_err(unwritable)?;
+        body.extend(meta.map(|meta| format!(r#","meta":{}"#, serde_json::json!(meta))).unwrap_or_default().bytes());
+        body.push(b'}');
+        Ok(Answer::Json(body))
     }
 }
 
@@ -196,16 +175,6 @@ impl IntoResponse for Answer {
             Answer::Csv(name, text) => {
                 let disposition = format!("attachment; filename=\"{name}\"");
                 ([(CONTENT_TYPE, "text/csv"), (CONTENT_DISPOSITION, disposition.as_str())], text).into_response()
-            }
-            Answer::Lines(total, body) => {
-                let headers = [(CONTENT_TYPE, "application/x-ndjson"), (CONTENT_DISPOSITION, "attachment")];
-                // Without the second header nginx would copy the stream to its disk.
-                (headers, [(TOTAL_HEADER, &*total.to_string()), ("x-accel-buffering", "no")], body).into_response()
-            }
-            Answer::Archive(name, body) => {
-                let disposition = format!("attachment; filename=\"{name}\"");
-                let headers = [(CONTENT_TYPE, "application/zip"), (CONTENT_DISPOSITION, disposition.as_str())];
-                (headers, body).into_response()
             }
         }
     }

@@ -1,14 +1,11 @@
 //! ZIP archives and other answers that are written while the client reads them, so that no file has to fit into memory.
 
 use std::io::{self, BufWriter, Write};
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use flate2::Compression;
 use flate2::write::DeflateEncoder;
-use hyper::body::Frame;
 use rawzip::time::UtcDateTime;
 use rawzip::{CompressionMethod, ZipArchiveWriter};
 use tokio::runtime::Handle;
@@ -67,7 +64,7 @@ pub(crate) fn stream_archive(
 /// Like [`stream_archive`], for any bytes. `write` has to flush them.
 pub(crate) fn stream(write: impl FnOnce(BufWriter<ChunkWriter>) -> io::Result<()> + Send + 'static) -> Option<Body> {
     let permit = WRITERS.try_acquire().ok()?;
-    let (pieces, body) = mpsc::channel(2);
+    let (pieces, mut received) = mpsc::channel(2);
     let out = ChunkWriter { pieces: pieces.clone(), runtime: Handle::current() };
     tokio::task::spawn_blocking(move || {
         if let Err(error) = write(BufWriter::with_capacity(PIECE_BYTES, out)) {
@@ -76,21 +73,10 @@ pub(crate) fn stream(write: impl FnOnce(BufWriter<ChunkWriter>) -> io::Result<()
         }
         drop(permit);
     });
-    Some(Body::new(ChunkStream(body)))
+    Some(Body::from_stream(futures_util::stream::poll_fn(move |cx| received.poll_recv(cx))))
 }
 
-struct ChunkStream(mpsc::Receiver<io::Result<Bytes>>);
-
-impl hyper::body::Body for ChunkStream {
-    type Data = Bytes;
-    type Error = io::Error;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        self.0.poll_recv(cx).map(|piece| piece.map(|piece| piece.map(Frame::data)))
-    }
-}
-
-/// A writer that sends its bytes as chunks to a [`ChunkStream`].
+/// A writer that sends its bytes as chunks to the body of an answer.
 pub(crate) struct ChunkWriter {
     pieces: mpsc::Sender<io::Result<Bytes>>,
     runtime: Handle,

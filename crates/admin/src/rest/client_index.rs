@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use broker::stats::Gauges;
+use futures_util::future::join_all;
 use node::Node;
 
 use super::paging::ListRange;
@@ -44,13 +45,6 @@ pub enum ListItemKind {
     Subscriptions,
 }
 
-impl ListItemKind {
-    /// Returns the number of list items for a client that has this many subscriptions.
-    fn count_for_client(self, subscriptions: usize) -> usize {
-        if self == ListItemKind::Clients { 1 } else { subscriptions }
-    }
-}
-
 /// Selects the clients of this node that have items in the requested range of a list.
 pub async fn select_clients(
     node: &Node,
@@ -64,11 +58,10 @@ pub async fn select_clients(
             return SelectedClients { count, ..SelectedClients::default() };
         }
     }
-    let index = build_client_index(node, chosen).await;
+    let mut index = build_client_index(node, chosen).await;
     let selected = platform::task::spawn_blocking(move || {
-        let mut index: Index =
-            index.into_iter().map(|(id, subscriptions)| (id, items.count_for_client(subscriptions))).collect();
         if items == ListItemKind::Clients {
+            index.iter_mut().for_each(|(_, count)| *count = 1);
             sort_range(&mut index, part.skip, part.limit);
         } else {
             index.sort_unstable();
@@ -77,6 +70,11 @@ pub async fn select_clients(
     });
     // The task only fails if the node is stopping.
     selected.await.unwrap_or_default()
+}
+
+/// True if this node lists the client. That includes an offline client with a replicated session, which no shard has.
+pub async fn is_client_listed(node: &Node, id: &str) -> bool {
+    !build_client_index(node, ClientSelector::ClientId(id.to_owned())).await.is_empty()
 }
 
 /// Returns the number of items of all clients.
@@ -99,28 +97,20 @@ async fn build_client_index(node: &Node, chosen: ClientSelector) -> Vec<(Arc<str
             return entries.into_iter().flatten().take(1).collect();
         }
     };
-    let mut all = Vec::new();
-    let mut next: Vec<Option<u32>> = vec![Some(0); node.shard_count()];
-    while next.iter().any(Option::is_some) {
-        let ask = |(shard, next): (usize, &Option<u32>)| {
-            let (from, matches) = ((*next)?, matches.clone());
-            Some(node.query_shard(shard, move |view| view.scan_clients(from, &*matches)))
-        };
-        let asked: Vec<_> = next.iter().enumerate().map(ask).collect();
-        for (next, answer) in next.iter_mut().zip(asked) {
+    let matches = &matches;
+    let of_shard = |shard| async move {
+        let (mut all, mut next) = (Vec::new(), Some(0));
+        while let Some(from) = next {
+            let matches = matches.clone();
             // A shard that is stopping has no answer.
-            let Some(Ok((part, further))) = (match answer {
-                Some(answer) => Some(answer.await),
-                None => None,
-            }) else {
-                *next = None;
-                continue;
-            };
+            let (part, further) =
+                node.query_shard(shard, move |view| view.scan_clients(from, &*matches)).await.unwrap_or_default();
             all.extend(part);
-            *next = further;
+            next = further;
         }
-    }
-    all
+        all
+    };
+    join_all((0..node.shard_count()).map(of_shard)).await.into_iter().flatten().collect()
 }
 
 /// Partially sorts an index: only the `limit` entries from `skip` on are sorted and at their final positions.

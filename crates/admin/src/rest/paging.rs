@@ -1,10 +1,8 @@
 //! Pages of a list that consists of the lists of several nodes, one node after the other.
 
-use management::Admin;
-use management::Scope;
-use management::query::{self, Query, REPLY_BYTES_MAX};
+use management::query::{Query, REPLY_BYTES_MAX};
 use management::refusal::{Code, Refusal, Result};
-use management::silent;
+use management::{Admin, Scope, query, silent};
 use serde::{Deserialize, Serialize};
 
 use crate::rest::page::{Listing, Page};
@@ -44,6 +42,12 @@ impl<T: Serialize> ListSlice<T> {
             items.truncate(fitting);
         }
         ListSlice { items, count, error: None }
+    }
+
+    /// Cuts a range out of a whole list.
+    pub fn cut(all: Vec<T>, part: ListRange) -> ListSlice<T> {
+        let count = all.len();
+        ListSlice::new(all.into_iter().skip(part.skip).take(part.limit).collect(), count, part)
     }
 
     pub fn failed(error: String) -> ListSlice<T> {

@@ -18,6 +18,7 @@ use serde_json::value::RawValue;
 use super::errors::http_error;
 use super::large_body::LargeBody;
 use crate::http::preferences::{EXTENDED, prefers};
+use crate::rest::Principal;
 use crate::rest::page::Page;
 
 /// The node name in a path that means the node that answers. It cannot collide with real names, which contain an `@`.
@@ -39,18 +40,6 @@ const NO_FILTERS: [&str; 8] = ["_page", "_limit", "_", "_t", "t", "ts", "timesta
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct HttpPortMarker(pub AccountKind);
 
-/// Marks a request that an application has sent to the port of the dashboard.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ApiKeyMarker;
-
-/// The account name of a request on an HTTP port, or the operating system user on the Unix socket.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct AccountName(pub String);
-
-/// Marks a request by the account of this tenant.
-#[derive(Debug, Clone)]
-pub(crate) struct AccountTenant(pub String);
-
 /// True if the answer must have the exact form of EMQ X 4.4.
 pub(crate) fn needs_emqx4_format(http: &HttpRequest) -> bool {
     http.extensions().get::<HttpPortMarker>().is_some() && !prefers(http.headers(), EXTENDED)
@@ -63,27 +52,21 @@ pub(crate) struct Request {
     own_name: String,
     /// Items per page if the request names no limit.
     row_limit: usize,
-    path: HashMap<String, String>,
+    pub path: HashMap<String, String>,
     query: HashMap<String, String>,
-    body: Bytes,
+    pub bytes: Bytes,
     /// An export that has come in place of `body`.
     pub large_body: Option<LargeBody>,
     /// The kind of account of the HTTP port that received the request. `None` for the Unix socket.
     pub port: Option<AccountKind>,
     is_classic: bool,
-    consent: Consent,
-    /// The account that sent the request; see [`AccountName`].
-    pub account: String,
-    /// True for an application on the port of the dashboard. It must neither read nor change accounts.
-    pub is_api_key: bool,
-    /// True on the Unix socket, and for an account with the role of an administrator.
-    pub is_administrator: bool,
+    /// The consent to losses that `yes=true` gives.
+    pub consent: Consent,
+    pub caller: Principal,
     /// See [`is_kubelet`].
     pub is_probe: bool,
     /// The names that the request can reach.
     pub namespace: Namespace,
-    /// False for an account of the platform, even if it acts inside a tenant.
-    pub is_tenant_account: bool,
 }
 
 /// True for a probe of Kubernetes. Its request does not tell whether a failure kills the container.
@@ -93,74 +76,60 @@ pub(crate) fn is_kubelet(headers: &HeaderMap) -> bool {
 
 impl Request {
     /// Returns a request that another API makes for an account on the port of the dashboard. `null` is no body.
-    pub fn internal(node: &node::Node, account: &str, kind: AccountKind, body: &Value) -> Request {
+    pub fn internal(node: &node::Node, caller: Principal, body: &Value) -> Request {
         Request {
             own_name: node.name().to_owned(),
             row_limit: node.settings().management.row_limit,
             path: HashMap::new(),
             query: HashMap::new(),
-            body: if body.is_null() { Bytes::new() } else { body.to_string().into() },
+            bytes: if body.is_null() { Bytes::new() } else { body.to_string().into() },
             large_body: None,
             port: Some(AccountKind::User),
             is_classic: true,
             consent: Consent::Missing,
-            account: account.to_owned(),
-            is_api_key: kind == AccountKind::Application,
-            is_administrator: false,
+            caller,
             is_probe: false,
             namespace: Namespace::PLATFORM,
-            is_tenant_account: false,
         }
     }
 
     /// Reads an HTTP request. If it is malformed, the error is the response to send.
     pub async fn read(http: HttpRequest, own_name: String, row_limit: usize) -> std::result::Result<Request, Response> {
         let port = http.extensions().get::<HttpPortMarker>().map(|HttpPortMarker(kind)| *kind);
-        let AccountName(account) = http.extensions().get().cloned().unwrap_or_default();
-        let is_api_key = http.extensions().get::<ApiKeyMarker>().is_some();
-        let is_administrator = port.is_none() || http.extensions().get() == Some(&auth::Role::Administrator);
+        let caller = http.extensions().get().cloned().unwrap_or_else(Principal::nobody);
         let (is_probe, is_classic) = (is_kubelet(http.headers()), needs_emqx4_format(&http));
         let namespace = http.extensions().get::<Namespace>().cloned().unwrap_or_default();
-        let is_tenant_account = http.extensions().get::<AccountTenant>().is_some();
         let large_body = http.extensions().get().cloned();
         let (mut parts, body) = http.into_parts();
-        let bad = |text: String| http_error(StatusCode::BAD_REQUEST, Code::BadParameter, "bad_request", &text);
+        let refuse = |status, text: &str| http_error(status, Code::BadParameter, "bad_request", text);
+        let bad = |text: String| refuse(StatusCode::BAD_REQUEST, &text);
         let Path(path) = Path::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
         let path = unescape_dot_segments(path, parts.uri.path());
         let Query::<Vec<(String, String)>>(query) =
-            Query::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
+            Query::try_from_uri(&parts.uri).map_err(|it| bad(it.body_text()))?;
         let body_selects = port.is_some() && [Method::GET, Method::DELETE].contains(&parts.method);
-        let body = Bytes::from_request(HttpRequest::from_parts(parts, body), &());
-        let (status, text) = match tokio::time::timeout(BODY_TIMEOUT, body).await {
-            Ok(Ok(body)) => {
-                // On the HTTP ports filters may also be in the body, as in 4.4. If a name occurs twice, its first value
-                // wins.
-                let in_body = if body_selects { fields_as_text(&body) } else { Vec::new() };
-                let mut query: HashMap<_, _> =
-                    query.into_iter().filter(|(name, _)| name != TENANT_PARAMETER).chain(in_body).rev().collect();
-                let consent = Consent::from_word(query.remove(CONSENT_PARAMETER).as_deref());
-                return Ok(Request {
-                    own_name,
-                    row_limit,
-                    path,
-                    query,
-                    body,
-                    large_body,
-                    port,
-                    is_classic,
-                    consent,
-                    account,
-                    is_api_key,
-                    is_administrator,
-                    is_probe,
-                    namespace,
-                    is_tenant_account,
-                });
-            }
-            Ok(Err(error)) => (error.status(), error.body_text()),
-            Err(_) => (StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time".to_owned()),
-        };
-        Err(http_error(status, Code::BadParameter, "bad_request", &text))
+        let bytes = tokio::time::timeout(BODY_TIMEOUT, Bytes::from_request(HttpRequest::from_parts(parts, body), &()));
+        let bytes = bytes.await.map_err(|_| refuse(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time"))?;
+        let bytes = bytes.map_err(|error| refuse(error.status(), &error.body_text()))?;
+        // On the HTTP ports filters may also be in the body, as in 4.4. If a name occurs twice, its first value wins.
+        let in_body = if body_selects { fields_as_text(&bytes) } else { Vec::new() };
+        let mut query: HashMap<_, _> =
+            query.into_iter().filter(|(name, _)| name != TENANT_PARAMETER).chain(in_body).rev().collect();
+        let consent = Consent::from_word(query.remove(CONSENT_PARAMETER).as_deref());
+        Ok(Request {
+            own_name,
+            row_limit,
+            path,
+            query,
+            bytes,
+            large_body,
+            port,
+            is_classic,
+            consent,
+            caller,
+            is_probe,
+            namespace,
+        })
     }
 
     /// True on the HTTP ports, where clients expect the answers of EMQ X 4.4. Answers on the Unix socket have more fields.
@@ -169,25 +138,19 @@ impl Request {
         self.is_classic
     }
 
-    /// True on the Unix socket, whose user may read every file that the node may read.
-    pub fn owns_node(&self) -> bool {
-        self.port.is_none()
-    }
-
     pub fn requester(&self) -> Requester {
-        let Request { account, port: account_kind, is_api_key, .. } = self;
         Requester {
-            account: account.clone(),
-            account_kind: *account_kind,
+            account: self.caller.name.clone(),
+            account_kind: self.port,
             owns_node: self.owns_node(),
-            is_api_key: *is_api_key,
+            is_api_key: self.port.is_some_and(|kind| kind != self.caller.kind),
             consent: self.consent,
         }
     }
 
-    /// The consent to losses that `yes=true` gives.
-    pub fn consent(&self) -> Consent {
-        self.consent
+    /// True on the Unix socket, whose user may read every file that the node may read.
+    pub fn owns_node(&self) -> bool {
+        self.port.is_none()
     }
 
     /// The tenant inside which the request acts: that of its account, or the one that the platform names by `_tenant`.
@@ -212,8 +175,13 @@ impl Request {
 
     /// Returns the scope for a node name. `None`, `self` and the node's own name all mean this node.
     pub fn scope_of_node(&self, name: Option<&str>) -> Scope {
-        let other = name.filter(|name| *name != SELF && *name != self.own_name);
-        other.map_or(Scope::ThisNode, |name| Scope::Node(name.into()))
+        let other = name.map(|name| self.node_named(name)).filter(|name| *name != self.own_name);
+        other.map_or(Scope::ThisNode, Scope::Node)
+    }
+
+    /// Returns the name of a node, for which the request may say `self`.
+    pub fn node_named(&self, name: &str) -> String {
+        if name == SELF { self.own_name.clone() } else { name.to_owned() }
     }
 
     /// A parameter of the path. Empty if this path does not have it.
@@ -231,13 +199,15 @@ impl Request {
         self.query.get(name).map(String::as_str)
     }
 
+    /// Like [`Request::query`], but an empty value counts as missing.
+    pub fn filled_query(&self, name: &str) -> Option<&str> {
+        self.query(name).filter(|text| !text.is_empty())
+    }
+
     /// Parses a number from the query string. An empty value counts as missing.
     pub fn query_number(&self, name: &str) -> Result<Option<u64>> {
-        let parse = |text: &str| {
-            let wrong = |_| Refusal::bad_parameter(format!("{name} must be a number, not {text}"));
-            text.parse().map_err(wrong)
-        };
-        self.query(name).filter(|text| !text.is_empty()).map(parse).transpose()
+        let wrong = |text| Refusal::bad_parameter(format!("{name} must be a number, not {text}"));
+        self.filled_query(name).map(|text| text.parse().map_err(|_| wrong(text))).transpose()
     }
 
     /// Returns the sorted names of the query parameters that are not in `known`, except those in `NO_FILTERS`.
@@ -259,20 +229,6 @@ impl Request {
         self.query.insert(name.to_owned(), value.to_string());
     }
 
-    pub fn set_consent(&mut self, consent: Consent) {
-        self.consent = consent;
-    }
-
-    /// Sets a parameter of the path.
-    pub fn set_path_part(&mut self, name: &str, value: &str) {
-        self.path.insert(name.to_owned(), value.to_owned());
-    }
-
-    /// Restricts the request to one node, as if its path named that node.
-    pub fn set_node(&mut self, name: String) {
-        self.path.insert("node".to_owned(), name);
-    }
-
     /// `_page` and `_limit` of the query string.
     pub fn page(&self) -> Result<Page> {
         self.page_with_default_limit(self.row_limit)
@@ -280,7 +236,7 @@ impl Request {
 
     /// True if the request asks for a part of a list.
     pub fn has_paging(&self) -> bool {
-        ["_page", "_limit"].iter().any(|name| self.query(name).is_some_and(|text| !text.is_empty()))
+        ["_page", "_limit"].iter().any(|name| self.filled_query(name).is_some())
     }
 
     /// Returns `_page` and `_limit` of the query string, with `limit` as the default for `_limit`.
@@ -300,26 +256,16 @@ impl Request {
         self.merged_body().and_then(serde_json::from_value).map_err(json_refusal)
     }
 
-    /// Like [`Request::bytes`], for another thread.
-    pub fn shared_bytes(&self) -> Bytes {
-        self.body.clone()
-    }
-
-    /// Returns the raw bytes of the body.
-    pub fn bytes(&self) -> &[u8] {
-        &self.body
-    }
-
     /// Returns a field of the body as raw JSON text, so that large numbers keep all their digits.
     pub fn raw_field(&self, name: &str) -> Option<Box<RawValue>> {
-        let fields = serde_json::from_slice::<HashMap<String, _>>(&with_escaped_white_space(&self.body));
+        let fields = serde_json::from_slice::<HashMap<String, _>>(&with_escaped_white_space(&self.bytes));
         fields.ok()?.remove(name)?
     }
 
     /// Returns the items if the body is a JSON array, and otherwise `None`.
     pub fn items(&self) -> Result<Option<Vec<Value>>> {
         Ok(match self.body()? {
-            Value::Array(items) if self.is_tenant_account && items.len() > TENANT_ITEMS_MAX => {
+            Value::Array(items) if self.namespace.is_by_tenant() && items.len() > TENANT_ITEMS_MAX => {
                 return Err(Refusal::bad_parameter(format!("a list may have {TENANT_ITEMS_MAX} items")));
             }
             Value::Array(items) => Some(items),
@@ -330,13 +276,13 @@ impl Request {
     /// Parses the body. On the HTTP ports, query parameters are added as fields and override those of the body, as in 4.4.
     fn merged_body(&self) -> serde_json::Result<Value> {
         if !self.needs_emqx4_format() {
-            return serde_json::from_slice(&self.body);
+            return serde_json::from_slice(&self.bytes);
         }
-        let body = if self.body.is_empty() {
+        let body = if self.bytes.is_empty() {
             Value::Object(Default::default())
         } else {
-            serde_json::from_slice(&self.body)
-                .or_else(|_| serde_json::from_slice(&with_escaped_white_space(&self.body)))?
+            serde_json::from_slice(&self.bytes)
+                .or_else(|_| serde_json::from_slice(&with_escaped_white_space(&self.bytes)))?
         };
         let Value::Object(mut fields) = body else { return Ok(body) };
         fields.extend(self.query.iter().map(|(name, text)| (name.clone(), Value::from(text.as_str()))));
@@ -348,9 +294,7 @@ impl Request {
 pub fn json_refusal(error: serde_json::Error) -> Refusal {
     let text = error.to_string();
     match error.classify() {
-        serde_json::error::Category::Data if text.starts_with("missing field") => {
-            Refusal::new(Code::MissingParameter, "missing_parameter", text)
-        }
+        serde_json::error::Category::Data if text.starts_with("missing field") => Refusal::missing_parameter(text),
         serde_json::error::Category::Data => Refusal::bad_parameter(text),
         _ => Refusal::new(Code::NotJson, "not_json", format!("the body is not JSON: {text}")),
     }

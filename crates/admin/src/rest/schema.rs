@@ -1,10 +1,9 @@
 //! The types that rows of endpoints name for their bodies and answers, with their schemas in the OpenAPI document.
 
-use std::borrow::Cow;
 use std::marker::PhantomData;
 
 use schemars::generate::SchemaSettings;
-use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use super::answer::{Done, PageMeta, SilentMeta};
@@ -30,8 +29,8 @@ impl EndpointTypes {
     /// Returns the names of the fields of an item, if the answer is a list.
     pub fn item_fields(&self) -> Option<Vec<String>> {
         let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
-        let content = (self.content)(&mut settings.for_serialize().into_generator());
-        let data = &content["application/json"]["schema"]["anyOf"][0]["properties"]["data"];
+        let mut content = (self.content)(&mut settings.for_serialize().into_generator());
+        let data = &success(&mut content)["properties"]["data"];
         (data["type"] == "array").then(|| schema_field_names(&data["items"]))
     }
 
@@ -58,12 +57,24 @@ pub trait AnswerSchema {
 
 impl<T: JsonSchema> AnswerSchema for T {
     fn content(schemas: &mut SchemaGenerator) -> Value {
-        let mut content = envelope_schema(json!({"data": schemas.subschema_for::<T>()}));
-        // `meta` is optional: it is present only if a member has not answered.
-        content["application/json"]["schema"]["anyOf"][0]["properties"]["meta"] =
-            json!(schemas.subschema_for::<SilentMeta<'static>>());
-        content
+        data_content(schemas.subschema_for::<T>(), schemas)
     }
+}
+
+fn data_content(data: Schema, schemas: &mut SchemaGenerator) -> Value {
+    let mut content = envelope_schema(json!({"data": data}));
+    // `meta` is optional: it is present only if a member has not answered.
+    success(&mut content)["properties"]["meta"] = schemas.subschema_for::<SilentMeta>().into();
+    content
+}
+
+fn list_content(meta: Schema, item: Schema) -> Value {
+    envelope_schema(json!({"data": {"type": "array", "items": item}, "meta": meta}))
+}
+
+/// Returns the schema of the JSON of a request that succeeds.
+pub fn success(content: &mut Value) -> &mut Value {
+    &mut content["application/json"]["schema"]["anyOf"][0]
 }
 
 impl AnswerSchema for Done {
@@ -76,8 +87,7 @@ impl<T: JsonSchema> AnswerSchema for Listing<T> {
     const HAS_PAGES: bool = true;
 
     fn content(schemas: &mut SchemaGenerator) -> Value {
-        let meta = schemas.subschema_for::<PageMeta<'static>>();
-        envelope_schema(json!({"data": schemas.subschema_for::<Vec<T>>(), "meta": meta}))
+        list_content(schemas.subschema_for::<PageMeta>(), schemas.subschema_for::<T>())
     }
 }
 
@@ -86,8 +96,7 @@ pub struct ClusterWideAnswer<T>(PhantomData<T>);
 
 impl<T: JsonSchema> AnswerSchema for ClusterWideAnswer<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
-        let meta = schemas.subschema_for::<SilentMeta<'static>>();
-        envelope_schema(json!({"data": schemas.subschema_for::<Vec<T>>(), "meta": meta}))
+        list_content(schemas.subschema_for::<SilentMeta>(), schemas.subschema_for::<T>())
     }
 }
 
@@ -97,7 +106,7 @@ pub struct OptionalData<T>(PhantomData<T>);
 impl<T: JsonSchema> AnswerSchema for OptionalData<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
         let mut content = T::content(schemas);
-        content["application/json"]["schema"]["anyOf"][0]["required"] = json!(["code"]);
+        success(&mut content)["required"] = json!(["code"]);
         content
     }
 }
@@ -108,7 +117,7 @@ pub struct WithWarnings<T>(PhantomData<T>);
 impl<T: AnswerSchema> AnswerSchema for WithWarnings<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
         let mut content = T::content(schemas);
-        let properties = &mut content["application/json"]["schema"]["anyOf"][0]["properties"];
+        let properties = &mut success(&mut content)["properties"];
         let done = json!({"type": "object", "properties": {"result": {"type": "string"}}, "required": ["result"]});
         properties["data"] = match properties["data"].take() {
             Value::Null => done,
@@ -186,38 +195,22 @@ impl AnswerSchema for JsonLines {
 }
 
 /// One item, or a list of them.
-pub struct OneOrMore<T>(PhantomData<T>);
-
-impl<T: JsonSchema> JsonSchema for OneOrMore<T> {
-    fn schema_name() -> Cow<'static, str> {
-        format!("OneOrMore_{}", T::schema_name()).into()
-    }
-
-    fn inline_schema() -> bool {
-        true
-    }
-
-    fn json_schema(schemas: &mut SchemaGenerator) -> Schema {
-        let (one, more) = (schemas.subschema_for::<T>(), schemas.subschema_for::<Vec<T>>());
-        json_schema!({"anyOf": [one, more]})
-    }
+#[derive(JsonSchema)]
+#[schemars(untagged, inline, description = "")]
+#[expect(dead_code, reason = "it only describes JSON")]
+pub enum OneOrMore<T> {
+    One(T),
+    More(Vec<T>),
 }
 
 /// The schema of an answer that is an object, or `{}` if the requested object does not exist.
-pub struct ObjectOrEmpty<T>(PhantomData<T>);
-
-impl<T: JsonSchema> JsonSchema for ObjectOrEmpty<T> {
-    fn schema_name() -> Cow<'static, str> {
-        format!("OrNothing_{}", T::schema_name()).into()
-    }
-
-    fn inline_schema() -> bool {
-        true
-    }
-
-    fn json_schema(schemas: &mut SchemaGenerator) -> Schema {
-        json_schema!({"anyOf": [schemas.subschema_for::<T>(), {"type": "object", "maxProperties": 0}]})
-    }
+#[derive(JsonSchema)]
+#[schemars(untagged, inline, description = "")]
+#[expect(dead_code, reason = "it only describes JSON")]
+pub enum ObjectOrEmpty<T> {
+    Object(T),
+    #[schemars(extend("maxProperties" = 0))]
+    Empty {},
 }
 
 /// Returns the schema of an answer that is either the envelope with these fields or an error. Both have the status 200.

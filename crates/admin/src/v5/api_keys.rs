@@ -3,9 +3,8 @@
 use auth::{Account, AccountKind, Role};
 use management::Admin;
 use management::Policy;
-use management::access::accounts::{
-    AccountChange, AccountSecret, derived_id, now_secs, random_secret, validate_account_name,
-};
+use management::access::accounts::{AccountChange, AccountSecret, derived_id, random_secret, validate_account_name};
+use platform::Clock;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -68,7 +67,7 @@ impl ApiKey {
             "enable": account.enabled,
             "created_at": rfc3339(account.created_at.unwrap_or(0)),
             "expired_at": end_text(account.expires_at),
-            "expired": account.expires_at.is_some_and(|end| end <= now_secs()),
+            "expired": account.expires_at.is_some_and(|end| end <= Clock::epoch_secs()),
         });
         with_tenant(with_role(json, account.role), account.tenant.as_deref())
     }

@@ -4,7 +4,8 @@ use auth::{Ban, BanTarget, Kind};
 use config::Pattern;
 use management::Admin;
 use management::Policy;
-use management::access::bans::{self, NamedBan, now_secs};
+use management::access::bans::{self, NamedBan};
+use platform::Clock;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -85,7 +86,7 @@ async fn add(admin: &Admin, request: Request) -> Result<Reply> {
         NamedBan::new(namespace, kind, &new.who, new.by.unwrap_or_else(|| "mgmt_api".to_owned()), new.reason);
     let ban = &mut named.ban;
     (ban.at, ban.until) = (parse_seconds("at", &new.at)?.unwrap_or(ban.at), parse_seconds("until", &new.until)?);
-    if !ban.is_active(now_secs()) || ban.at.max(ban.until.unwrap_or(0)) > TIME_MAX {
+    if !ban.is_active(Clock::epoch_secs()) || ban.at.max(ban.until.unwrap_or(0)) > TIME_MAX {
         return Err(Error::bad_request("until must be in the future, and times are seconds, not milliseconds"));
     }
     let shown = |ban: &Ban| ban_json((kind, &namespace.show(&named.who), &bans::shown_in(ban, namespace)));

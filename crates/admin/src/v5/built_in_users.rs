@@ -3,11 +3,10 @@
 use auth::User;
 use auth::user_file::SuperuserWords;
 use emqx5::access::Chain;
-use management::Admin;
-use management::Policy;
 use management::access::import_jobs::ListedJob;
 use management::access::user_import::{self, ImportOptions};
 use management::access::users::{Secret, UserChange, UserStore};
+use management::{Admin, Policy};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -67,8 +66,7 @@ pub(super) fn store_of(admin: &Admin, request: &Request) -> Result<UserStore> {
     let settings = admin.node.settings();
     let id = request.optional_path_part("id");
     let source = with_id(&Chain::named(&chain).sources(&settings), id.as_deref().unwrap_or(BUILT_IN));
-    let (namespace, is_tenant_account) = (request.namespace.clone(), request.caller.tenant.is_some());
-    let store = |source| UserStore { namespace, is_tenant_account, ..UserStore::of_source(source) };
+    let store = |source| UserStore { namespace: request.namespace.clone(), ..UserStore::of_source(source) };
     source.and_then(|source| source.built_in.as_ref()).map(store).ok_or_else(|| {
         let scope = listener.or(gateway).unwrap_or_else(|| "global".to_owned());
         Error::not_found(format!("Authenticator not found in the '{scope}' scope"))
@@ -146,7 +144,7 @@ async fn import(admin: &Admin, request: Request) -> Result<Reply> {
     let store = store_of(admin, &request)?;
     let column = parse_column(request.query("type"))?;
     let (name, bytes) = if request.is_json() {
-        ("the body".to_owned(), request.bytes().to_vec())
+        ("the body".to_owned(), request.body.to_vec())
     } else {
         request.uploaded_file().map(|upload| (upload.name.to_string(), upload.bytes.to_vec()))?
     };

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::http::Method;
 use config::Settings;
 use management::{Admin, losses};
 use serde::Deserialize;
@@ -10,6 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::listeners::short_id;
 use super::time::{parse_ms, rfc3339_ms};
+use super::v4::forward;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::acl::CachedDecision;
 use crate::api::clients::filter::{ClientFilter, Range};
@@ -18,14 +18,15 @@ use crate::api::clients::{self, Client};
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "clients" [Tenants] Viewer list, "Lists the clients. Filters: node, clientid and username (both may repeat), ip_address, conn_state, clean_start, proto_ver, like_clientid, like_username, and gte_ or lte_ with created_at or connected_at. `fields` selects fields.";
     GET "clients/{clientid}" [Tenants] Viewer show, "Returns a client.";
-    DELETE "clients/{clientid}" [Tenants] Operator kick, "Disconnects a client and deletes its session.";
+    DELETE "clients/{clientid}" [Tenants] Operator forward(KICK), "Disconnects a client and deletes its session.";
     POST "clients/kickout/bulk" [Tenants] Operator kick_all, "Does the same for a list of client ids. Unknown ones are no error.";
     PUT "clients/{clientid}/keepalive" [Tenants] Operator set_keepalive, "Changes the keep-alive of a connected client. Field: interval.";
     GET "clients/{clientid}/authorization/cache" [Tenants] Viewer acl_cache, "Lists the cached decisions about a client.";
-    DELETE "clients/{clientid}/authorization/cache" [Tenants] Operator clear_acl_cache, "Clears the ACL cache of a client.";
-    DELETE "authorization/cache" Operator clear_acl_cache, "Clears the ACL caches on all nodes.";
+    DELETE "clients/{clientid}/authorization/cache" [Tenants] Operator forward("DELETE clients/{clientid}/acl_cache"), "Clears the ACL cache of a client.";
+    DELETE "authorization/cache" Operator forward("DELETE acl-cache"), "Clears the ACL caches on all nodes.";
 };
 
+const KICK: &str = "DELETE clients/{clientid}";
 /// Maximum number of client ids and user names in the filters of one request.
 const NAMES_MAX: usize = 1_000;
 /// The unit of `heap_size`.
@@ -135,40 +136,28 @@ async fn show(admin: &Admin, request: Request) -> Result<Reply> {
     Reply::ok(&client_json(&client, &admin.node.settings()))
 }
 
-async fn kick_one(admin: &Arc<Admin>, request: &Request, id: &str) -> Result<Value> {
-    request.call_v4(admin, Method::DELETE, "/api/v4/clients/{clientid}", &[("clientid", id)], Value::Null).await
-}
-
-async fn kick(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
-    kick_one(admin, &request, &request.path_part("clientid")).await?;
-    Reply::no_content()
-}
-
-async fn kick_all(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
+async fn kick_all(admin: &Arc<Admin>, mut request: Request) -> Result<Reply> {
     let ids: Vec<String> = request.body()?;
-    losses::of_clients(admin, ids.iter().map(|id| request.namespace.qualify(id)).collect())
-        .await?
-        .allow(request.consent())?;
+    let stored_ids = ids.iter().map(|id| request.namespace.qualify(id)).collect();
+    losses::of_clients(admin, stored_ids).await?.allow(request.consent())?;
     // A member that is down fails each id that is not found. That must not spare the clients behind it in the list.
     let mut failure = None;
     for id in ids {
-        let error = kick_one(admin, &request, &id).await.err();
+        request.path.insert("clientid", id);
+        let error = request.call_v4(admin, KICK, Value::Null).await.err();
         failure = failure.or(error.filter(|error| error.code != "CLIENTID_NOT_FOUND"));
     }
     failure.map_or_else(Reply::no_content, Err)
 }
 
 async fn set_keepalive(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
-    let (id, Keepalive { interval }) = (request.path_part("clientid"), request.body()?);
-    let (path, body) = ("/api/v4/clients/{clientid}/keepalive", json!({"interval": interval}));
-    request.call_v4(admin, Method::PUT, path, &[("clientid", &id)], body).await?;
+    let Keepalive { interval } = request.body()?;
+    request.call_v4(admin, "PUT clients/{clientid}/keepalive", json!({"interval": interval})).await?;
     show(admin, request).await
 }
 
 async fn acl_cache(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
-    let id = request.path_part("clientid");
-    let all: Vec<CachedDecision> =
-        request.read_v4(admin, "/api/v4/clients/{clientid}/acl_cache", &[("clientid", &id)]).await?;
+    let all: Vec<CachedDecision> = request.read_v4(admin, "GET clients/{clientid}/acl_cache").await?;
     let json = |decision: CachedDecision| {
         let mut access = json!({"action_type": decision.access, "qos": decision.qos});
         if decision.access == "publish" {
@@ -177,14 +166,4 @@ async fn acl_cache(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
         json!({"access": access, "topic": decision.topic, "result": decision.result, "updated_time": decision.updated_time})
     };
     Reply::ok(&all.into_iter().map(json).collect::<Vec<_>>())
-}
-
-async fn clear_acl_cache(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
-    let id = request.optional_path_part("clientid");
-    let (path, parameters) = match &id {
-        Some(id) => ("/api/v4/clients/{clientid}/acl_cache", vec![("clientid", id.as_str())]),
-        None => ("/api/v4/acl-cache", Vec::new()),
-    };
-    request.call_v4(admin, Method::DELETE, path, &parameters, Value::Null).await?;
-    Reply::no_content()
 }

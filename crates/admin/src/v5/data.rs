@@ -69,7 +69,7 @@ struct ImportBody {
 
 async fn export(admin: &Admin, request: Request) -> Result<Reply> {
     // A whole export in place of a part would overwrite too much when it is imported.
-    if !request.bytes().is_empty() && !request.body::<Map<String, Value>>()?.is_empty() {
+    if !request.body.is_empty() && !request.body::<Map<String, Value>>()?.is_empty() {
         return Err(Error::bad_request("An export has all data: root_keys and table_sets are not supported"));
     }
     let accounts = Accounts::of(&request.requester());
@@ -80,12 +80,8 @@ async fn export(admin: &Admin, request: Request) -> Result<Reply> {
 async fn import(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
     let ImportBody { filename, node } = request.body()?;
     let (source, requester) = (ImportSource::File { filename, path: None }, request.requester());
-    let done = data::import_from(
-        admin,
-        node,
-        ImportRequest { source, env: Map::new(), tenants: Default::default(), requester },
-    )
-    .await;
+    let import = ImportRequest { source, env: Map::new(), tenants: Default::default(), requester };
+    let done = data::import_from(admin, node, import).await;
     // The answer has no body, so only the log can name the rest.
     for (kind, names) in done.map_err(|refusal| Error::bad_request(refusal.message))?.skipped {
         tracing::warn!(kind, names = names.join(", "), "entries of a backup are not imported");
@@ -142,7 +138,7 @@ fn not_found() -> Error {
 fn export_command(call: &mut CommandCall<'_>) -> Outcome {
     let file: FileJson =
         call.send_with_progress(|api| api.v5(Method::POST, "data/export", None), JOB_TIMEOUT, progress)?;
-    let mut path = call.api.data_dir().join("backup").join(&file.filename);
+    let mut path = call.api.node.data_dir.join("backup").join(&file.filename);
     if let Some(dir) = call.value("Dir").as_deref().map(Path::new) {
         let (from, to) = (path, dir.join(&file.filename));
         let moved = std::fs::create_dir_all(dir)

@@ -1,22 +1,19 @@
 //! The settings of one listener for MQTT. A change is a layer of the configuration, as in `configs.rs`.
 
-use std::sync::Arc;
-
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
 use config::cluster_values::object_prefix;
 use emqx5::{Configuration, Overlay};
-use management::Admin;
-use management::cluster_files;
 use management::settings::changes;
 use management::settings::edits::EditRequest;
+use management::{Admin, cluster_files};
 use serde_json::{Map, Value, json};
 
 use super::configs::apply_json;
 use super::listeners::short_id;
 use super::rules::documents::{merge, without};
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::api::listeners::{self, ListenerChange};
-use crate::rest::Scope;
+use crate::api::listeners::{self, ListListeners, ListenerChange};
+use crate::rest::{Scope, query};
 
 pub(super) const ROUTES: &[Route] = route_table! {
     POST "listeners" Administrator create, "Adds the listener with this `type` and `name` on all nodes.";
@@ -86,7 +83,7 @@ impl ListenerId {
 
     async fn reply(&self, admin: &Admin) -> Result<Reply> {
         let (mut document, id) = (self.settings(admin)?, self.text());
-        let own = listeners::list(admin, Scope::Node(admin.node.name().to_owned())).await?;
+        let own = query::ask_scope(admin, Scope::ThisNode, ListListeners).await?;
         let state = own.iter().flat_map(|(_, all)| all).find(|it| short_id(&it.identifier) == Some(&id));
         let (running, connections, acceptors) =
             state.map_or((false, 0, 0), |it| (it.running, it.current_conns, it.acceptors));
@@ -223,22 +220,19 @@ async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
     Reply::no_content()
 }
 
-async fn switch(admin: &Arc<Admin>, change: ListenerChange, request: Request) -> Result<Reply> {
+async fn switch(admin: &Admin, change: ListenerChange, request: Request) -> Result<Reply> {
     let id = ListenerId::parse(&request.path_part("id"))?;
     if id.settings(admin)?["enable"] == false && change != ListenerChange::Stop {
         id.write(admin, &request, json!({"enable": true})).await?;
     }
     let identifier = format!("mqtt:{}", id.text());
-    for (node, all) in listeners::list(admin, Scope::Cluster).await? {
+    for (node, all) in query::ask_scope(admin, Scope::Cluster, ListListeners).await? {
         let step = match (change, all.iter().find(|it| it.identifier == identifier).map(|it| it.running)) {
             (_, None) | (ListenerChange::Start, Some(true)) | (ListenerChange::Stop, Some(false)) => continue,
             (_, Some(false)) => ListenerChange::Start,
             (_, Some(true)) => change,
         };
-        let path = format!("/api/v4/nodes/{{node}}/listeners/{{identifier}}/{}", step.verb());
-        request
-            .call_v4(admin, Method::PUT, &path, &[("node", &node), ("identifier", &identifier)], Value::Null)
-            .await?;
+        listeners::change_on_node(admin, node, &identifier, step).await?;
     }
     Reply::empty()
 }

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::listener_settings::switched_off;
 use super::{Reply, Request, Result, Route, route_table};
-use crate::api::listeners::{self, ListenerJson};
-use crate::rest::Scope;
+use crate::api::listeners::{ListListeners, ListenerJson};
+use crate::rest::{Scope, query};
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "listeners" Viewer list, "Lists the listeners for MQTT, with their state on each node. Filter: type.";
@@ -31,7 +31,7 @@ pub(super) fn connection_limit(limit: u64) -> Value {
 }
 
 async fn list(admin: &Admin, request: Request) -> Result<Reply> {
-    let of_nodes = listeners::list(admin, Scope::Cluster).await?;
+    let of_nodes = query::ask_scope(admin, Scope::Cluster, ListListeners).await?;
     let mut by_id = BTreeMap::<&str, Vec<(&str, &ListenerJson)>>::new();
     for (node, listeners) in &of_nodes {
         for (id, listener) in listeners.iter().filter_map(|it| Some((short_id(&it.identifier)?, it))) {
@@ -52,7 +52,7 @@ async fn list(admin: &Admin, request: Request) -> Result<Reply> {
 }
 
 async fn by_type(admin: &Admin, _: Request) -> Result<Reply> {
-    let of_nodes = listeners::list(admin, Scope::Cluster).await?;
+    let of_nodes = query::ask_scope(admin, Scope::Cluster, ListListeners).await?;
     let mut by_kind = BTreeMap::<&str, Vec<(&str, &ListenerJson)>>::new();
     for (node, listeners) in &of_nodes {
         for (kind, listener) in

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
-use axum::http::Method;
 use management::Admin;
 use management::load_history::{NodeMonitor, SPAN_MS_MAX};
 use platform::Clock;
@@ -32,8 +31,6 @@ const FIELDS: [(&str, &str); 8] = [
     ("sent", "sent"),
     ("dropped", "dropped"),
 ];
-
-const SLOW: &str = "/api/v4/slow_subscriptions";
 
 async fn history(admin: &Admin, request: Request) -> Result<Reply> {
     let span_ms = request.query_as::<NonZeroU64>("latest")?.map_or(u64::MAX, |it| it.get().saturating_mul(1_000));
@@ -65,13 +62,13 @@ fn samples(all: &[NodeMonitor]) -> Vec<Numbers> {
 
 async fn slow(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
     let is_on = admin.measurements.slow_subscriptions().await.is_some();
-    let all: Vec<Value> = if is_on { request.read_v4(admin, SLOW, &[]).await? } else { Vec::new() };
+    let all: Vec<Value> = if is_on { request.read_v4(admin, "GET slow_subscriptions").await? } else { Vec::new() };
     Reply::ok(&json!({"data": all}))
 }
 
 async fn forget_slow(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
     if admin.measurements.slow_subscriptions().await.is_some() {
-        request.call_v4(admin, Method::DELETE, SLOW, &[], Value::Null).await?;
+        request.call_v4(admin, "DELETE slow_subscriptions", Value::Null).await?;
     }
     Reply::no_content()
 }

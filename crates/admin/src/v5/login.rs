@@ -15,9 +15,10 @@ use super::accounts::with_tenant;
 use super::nodes::API_VERSION;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::dashboard_sessions;
-use crate::http::authentication::{AuthFailure, Authenticator, Principal, bearer_token, credentials};
+use crate::http::authentication::{AuthFailure, Authenticator, bearer_token, credentials};
 use crate::http::connections::Peer;
 use crate::http::cookie;
+use crate::rest::Principal;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     POST "login" Open login, "Returns a token for a user of the dashboard. Fields: username, password.";

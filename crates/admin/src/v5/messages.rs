@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::http::Method;
 use base64::Engine;
 use management::Admin;
 use management::access::accounts::derived_id;
@@ -11,6 +10,7 @@ use platform::Clock;
 use serde_json::{Value, json};
 
 use super::time::rfc3339_ms;
+use super::v4::forward;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::delayed::{self, DelayedMessage};
 use crate::api::retained::list_topics;
@@ -18,7 +18,7 @@ use crate::rest::{Listing, Namespace};
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "mqtt/retainer/messages" [Tenants] Viewer retained, "Lists the retained messages, without payloads. Filter: topic, which may have wildcards.";
-    DELETE "mqtt/retainer/messages" [Tenants] Operator delete_all_retained, "Deletes all retained messages.";
+    DELETE "mqtt/retainer/messages" [Tenants] Operator forward("DELETE retainer"), "Deletes all retained messages.";
     GET "mqtt/retainer/message/{*topic}" [Tenants] Viewer one_retained, "Returns a retained message, with its payload as base64.";
     DELETE "mqtt/retainer/message/{*topic}" [Tenants] Operator delete_retained, "Deletes the retained messages that match a topic filter.";
     GET "mqtt/delayed/messages" [Tenants] Viewer delayed, "Lists the delayed messages, without payloads.";
@@ -53,12 +53,9 @@ fn retained_json(namespace: &Namespace, message: &Message) -> Value {
 async fn retained(admin: &Admin, request: Request) -> Result<Reply> {
     let (page, filter) = (request.page()?, request.query("topic"));
     let topics = list_topics(&admin.node, &request.namespace, filter, page).await?;
-    let items = topics
-        .items
-        .iter()
-        .filter_map(|topic| find_retained(admin, &request.namespace, topic))
-        .map(|it| retained_json(&request.namespace, &it));
-    let listing = Listing { items: items.collect(), count: topics.count };
+    let found = topics.items.iter().filter_map(|topic| find_retained(admin, &request.namespace, topic));
+    let listing =
+        Listing { items: found.map(|it| retained_json(&request.namespace, &it)).collect(), count: topics.count };
     let reply = if filter.is_some() { Reply::uncounted_page(&listing, page) } else { Reply::page(&listing, page) };
     reply.map(without_username)
 }
@@ -71,14 +68,8 @@ async fn one_retained(admin: &Admin, request: Request) -> Result<Reply> {
 }
 
 async fn delete_retained(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
-    let (path, topic) = ("/api/v4/retainer/topics/{topic}", request.path_part("topic"));
-    let answer = request.call_v4(admin, Method::DELETE, path, &[("topic", &topic)], Value::Null).await?;
+    let answer = request.call_v4(admin, "DELETE retainer/topics/{topic}", Value::Null).await?;
     if answer["data"]["cleaned"] == 0 { Err(no_such_message()) } else { Reply::no_content() }
-}
-
-async fn delete_all_retained(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
-    request.call_v4(admin, Method::DELETE, "/api/v4/retainer", &[], Value::Null).await?;
-    Reply::no_content()
 }
 
 fn delayed_json(message: DelayedMessage) -> Value {
@@ -102,8 +93,7 @@ async fn delayed(admin: &Admin, request: Request) -> Result<Reply> {
     Reply::page(&delayed::collect(admin, &request.namespace, page).await?.map(delayed_json), page).map(without_username)
 }
 
-async fn delete_delayed(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
-    let id = format!("{}@{}", request.path_part("msgid"), request.path_part("node"));
-    request.call_v4(admin, Method::DELETE, "/api/v4/delayed/{id}", &[("id", &id)], Value::Null).await?;
-    Reply::no_content()
+async fn delete_delayed(admin: &Arc<Admin>, mut request: Request) -> Result<Reply> {
+    request.path.insert("id", format!("{}@{}", request.path_part("msgid"), request.path_part("node")));
+    forward(admin, "DELETE delayed/{id}", request).await
 }

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 
 use super::nodes::no_such_node;
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::api::nodes::{ValuesByNode, counters_of_all, details_of_all, stats_of_all};
+use crate::api::nodes::{ReadCounters, ReadStats, ValuesByNode, details_of_all};
+use crate::rest::{Scope, query};
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "stats" Viewer stats, "Lists the gauges of each node, or with `aggregate=true` those of the cluster.";
@@ -69,7 +70,7 @@ pub(super) fn cluster_sessions(admin: &Admin, count: u64) -> [(&'static str, u64
 }
 
 pub(super) async fn stats_by_node(admin: &Admin) -> Result<ValuesByNode> {
-    let mut all = stats_of_all(admin).await?;
+    let mut all = query::ask_scope(admin, Scope::Cluster, ReadStats).await?;
     let sessions = cluster_sessions(admin, all.iter().filter_map(|(_, stats)| stats.get("sessions.count")).sum());
     for (_, stats) in &mut all {
         stats.retain(|name, _| !name.starts_with("routes.") && !name.starts_with("memory."));
@@ -79,7 +80,7 @@ pub(super) async fn stats_by_node(admin: &Admin) -> Result<ValuesByNode> {
 }
 
 pub(super) async fn counters_by_node(admin: &Admin) -> Result<ValuesByNode> {
-    let mut all = counters_of_all(admin).await?;
+    let mut all = query::ask_scope(admin, Scope::Cluster, ReadCounters).await?;
     for (_, counters) in &mut all {
         *counters = counters.iter().map(|(name, value)| (renamed(name).to_owned(), *value)).collect();
         let misses = cache_misses(|name| counters.get(name).copied().unwrap_or(0));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
 use management::Admin;
 use node::LifecyclePhase;
 use platform::product::PRODUCT;
@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::rebalance::adapt_for_operator;
 use super::time::rfc3339_ms;
+use super::v4::forward;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::alarms::{AlarmJson, NodeAlarms};
 use crate::api::nodes::{NodeDetails, details_of_all, outage};
@@ -25,7 +26,7 @@ pub(super) const ROUTES: &[Route] = route_table! {
     GET "cluster" Viewer cluster, "Returns the name and the members of the cluster.";
     DELETE "cluster/{node}/force_leave" Administrator force_leave, "Removes a member from the cluster.";
     GET "alarms" Viewer alarms, "Lists the active alarms, or with `activated=false` the past ones.";
-    DELETE "alarms" Operator clear_past_alarms, "Deletes the past alarms.";
+    DELETE "alarms" Operator forward("DELETE alarms/deactivated"), "Deletes the past alarms.";
 };
 
 pub(super) fn no_such_node(name: &str) -> Error {
@@ -123,14 +124,14 @@ async fn force_leave(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
     if name == admin.node.name() {
         return Err(Error::bad_request("a node cannot remove itself"));
     }
-    request.call_v4(admin, Method::POST, "/api/v4/cluster/force-leave", &[], json!({"node": name})).await?;
+    request.call_v4(admin, "POST cluster/force-leave", json!({"node": name})).await?;
     Reply::no_content()
 }
 
 async fn alarms(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
     let (page, is_active) = (request.page()?, request.query_as("activated")?.unwrap_or(true));
-    let path = if is_active { "/api/v4/alarms/activated" } else { "/api/v4/alarms/deactivated" };
-    let of_nodes: Vec<NodeAlarms> = request.read_v4(admin, path, &[]).await?;
+    let endpoint = if is_active { "GET alarms/activated" } else { "GET alarms/deactivated" };
+    let of_nodes: Vec<NodeAlarms> = request.read_v4(admin, endpoint).await?;
     let all: Vec<_> =
         of_nodes.iter().flat_map(|it| it.alarms.iter().map(|alarm| alarm_json(&it.node, alarm))).collect();
     Reply::page(&page.select_from(all.into_iter()), page)
@@ -149,9 +150,4 @@ fn alarm_json(node: &str, alarm: &AlarmJson) -> Value {
         json["deactivate_at"] = rfc3339_ms(end / 1_000).into();
     }
     json
-}
-
-async fn clear_past_alarms(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
-    request.call_v4(admin, Method::DELETE, "/api/v4/alarms/deactivated", &[], Value::Null).await?;
-    Reply::no_content()
 }

@@ -11,9 +11,9 @@ use super::metrics::{
     aggregate, cache_misses, cluster_sessions, counters_by_node, latest_load, renamed, stats_by_node,
 };
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::api::listeners;
+use crate::api::listeners::ListListeners;
 use crate::api::metrics::{group_of, json_number};
-use crate::rest::Scope;
+use crate::rest::{Scope, query};
 use objects::{access_control, data_integration};
 
 pub(super) const ROUTES: &[Route] = route_table! {
@@ -77,7 +77,8 @@ async fn listener_metrics(admin: &Admin) -> Result<[Metric; 2]> {
         Some(vec![("listener_type", kind.to_owned()), ("listener_name", name.to_owned())])
     };
     let mut reasons = Vec::new();
-    for listener in listeners::list(admin, Scope::ThisNode).await?.into_iter().flat_map(|(_, all)| all) {
+    for listener in query::ask_scope(admin, Scope::ThisNode, ListListeners).await?.into_iter().flat_map(|(_, all)| all)
+    {
         let Some(of_listener) = labels(&listener.identifier) else { continue };
         for (reason, count) in listener.shutdown_count {
             reasons.push(([&of_listener[..], &[("reason", reason)]].concat(), Values::One(count as f64)));

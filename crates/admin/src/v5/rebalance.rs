@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
 use management::Admin;
 use serde_json::{Map, Value, json};
 
@@ -48,11 +48,11 @@ async fn availability(admin: &Admin, _: Request) -> Result<Reply> {
 }
 
 async fn status(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
-    Reply::ok(&request.call_v4(admin, Method::GET, "/api/v4/load_rebalance/status", &[], Value::Null).await?)
+    Reply::ok(&request.call_v4(admin, "GET load_rebalance/status", Value::Null).await?)
 }
 
 async fn global_status(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
-    let all = request.call_v4(admin, Method::GET, "/api/v4/load_rebalance/global_status", &[], Value::Null).await?;
+    let all = request.call_v4(admin, "GET load_rebalance/global_status", Value::Null).await?;
     Reply::ok(&json!({"evacuations": all["evacuations"], "rebalances": all["rebalances"], "purges": []}))
 }
 
@@ -61,7 +61,7 @@ async fn change(admin: &Arc<Admin>, action: &str, request: Request) -> Result<Re
     if !admin.node.cluster_status().await.running_nodes.contains(&node) {
         return Err(no_such_node(&node));
     }
-    let mut options: Map<String, Value> = if request.bytes().is_empty() { Map::new() } else { request.body()? };
+    let mut options: Map<String, Value> = if request.body.is_empty() { Map::new() } else { request.body()? };
     // Version 5 also takes these times with a unit.
     for (_, value) in options.iter_mut().filter(|(name, _)| name.starts_with("wait_")) {
         let with_unit = value.as_str().filter(|text| text.ends_with(char::is_alphabetic));
@@ -69,7 +69,6 @@ async fn change(admin: &Arc<Admin>, action: &str, request: Request) -> Result<Re
             *value = time.as_secs().max(1).into();
         }
     }
-    let path = format!("/api/v4/load_rebalance/{{node}}/{action}");
-    request.call_v4(admin, Method::POST, &path, &[("node", &node)], options.into()).await?;
+    request.call_v4(admin, &format!("POST load_rebalance/{{node}}/{action}"), options.into()).await?;
     Reply::ok(&json!({}))
 }

@@ -14,16 +14,17 @@ use serde_json::Value;
 
 use super::error::{Error, Result};
 use super::multipart::{self, Upload};
-use crate::http::authentication::{Authenticator, Principal};
+use crate::http::authentication::Authenticator;
 use crate::http::connections::Peer;
 use crate::rest::large_body::LargeBody;
 use crate::rest::request::CONSENT_PARAMETER;
-use crate::rest::{Namespace, Page, Scope};
+use crate::rest::{Namespace, Page, Principal, Scope};
 
 /// Items of a page if the request names no limit.
 const DEFAULT_LIMIT: usize = 100;
 
 /// A request to one route.
+#[derive(Clone)]
 pub(crate) struct Request {
     pub(super) path: HashMap<&'static str, String>,
     pub(super) query: Vec<(String, String)>,
@@ -42,16 +43,13 @@ pub(crate) struct Request {
 impl Request {
     /// Returns a request without query and body, by the same caller.
     pub(super) fn with_path(&self, path: HashMap<&'static str, String>) -> Request {
-        let (caller, namespace, port) = (self.caller.clone(), self.namespace.clone(), self.port.clone());
         Request {
             path,
             query: Vec::new(),
             headers: HeaderMap::new(),
             body: Bytes::new(),
             large_body: None,
-            caller,
-            namespace,
-            port,
+            ..self.clone()
         }
     }
 
@@ -108,11 +106,6 @@ impl Request {
         let json: Value =
             serde_json::from_slice(&self.body).map_err(|_| Error::bad_request("Invalid json message received"))?;
         serde_json::from_value(json).map_err(|error| Error::bad_request(error.to_string()))
-    }
-
-    /// The raw bytes of the body.
-    pub fn bytes(&self) -> &[u8] {
-        &self.body
     }
 
     /// True if the body is declared as JSON.

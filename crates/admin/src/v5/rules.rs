@@ -20,7 +20,8 @@ use serde_json::{Map, Value, json};
 
 use super::time::rfc3339_ms;
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::api::rules::reset_counters;
+use crate::api::rules::ResetMetrics;
+use crate::rest::query;
 use documents::{Item, Section, all_documents, merge, reads_source, rule_document, topics, without};
 
 pub(super) const ROUTES: &[Route] = route_table! {
@@ -143,7 +144,7 @@ async fn show_metrics(admin: &Admin, request: Request) -> Result<Reply> {
 }
 
 async fn reset_metrics(admin: &Admin, request: Request) -> Result<Reply> {
-    reset_counters(admin, find(admin, &request).await?.id).await?;
+    query::ask_cluster(admin, ResetMetrics(find(admin, &request).await?.id)).await?;
     Reply::no_content()
 }
 

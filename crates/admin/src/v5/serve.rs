@@ -25,17 +25,14 @@ use super::routes::{Found, find_route};
 use crate::api::audit::{self, Author, ChangeMade};
 use crate::api::closing_acl::OpenAcl;
 use crate::api::security::warning_if_unused;
-use crate::http::authentication::{
-    Authenticator, Principal, client_address, client_address_text, with_security_headers,
-};
+use crate::http::authentication::{Authenticator, client_address, client_address_text, with_security_headers};
 use crate::http::connections::Peer;
 use crate::http::cross_site;
 use crate::http::pages::is_page;
 use crate::http::paths::OPEN;
 use crate::http::stray_tenant::RequestParts;
 use crate::http::tenancy::{self, Denial, TENANT_BODY_BYTES_MAX};
-use crate::rest::majority;
-use crate::rest::request::AccountName;
+use crate::rest::{Principal, majority};
 
 const PREFIX: &str = "/api/v5/";
 
@@ -62,8 +59,7 @@ pub(crate) async fn serve_port(
 /// Middleware of the Unix socket, where the commands of version 5 need the routes whatever the settings say.
 pub(crate) async fn serve_socket(State(admin): State<Arc<Admin>>, http: HttpRequest, next: Next) -> Response {
     let Some(below) = http.uri().path().strip_prefix(PREFIX) else { return next.run(http).await };
-    let AccountName(name) = http.extensions().get().cloned().unwrap_or_default();
-    let owner = Principal { name, role: Role::Administrator, kind: AccountKind::User, tenant: None };
+    let owner = http.extensions().get().cloned().unwrap_or_else(Principal::nobody);
     match find_route(http.method(), below) {
         Ok(found) => respond(&admin, found, owner, None, http).await,
         Err(status) => Error::new(status, "NOT_FOUND", "there is no such path or method").into_response(),
@@ -86,18 +82,15 @@ fn no_route(status: StatusCode) -> Response {
 /// Answers a request on a port if its caller may use the route, and writes a change to the audit log.
 async fn admit(authenticator: Arc<Authenticator>, peer: Peer, found: Found, http: HttpRequest) -> Response {
     let (admin, route) = (authenticator.admin.clone(), found.0);
-    let (method, path) = (http.method().clone(), http.uri().path().to_owned());
-    if cross_site::may_be_forged(&method, http.headers()) {
+    if cross_site::may_be_forged(http.method(), http.headers()) {
         return Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", cross_site::ADVICE).into_response();
     }
     let has_open_metrics = !tenancy::metrics_need_login(&admin.node);
     if route.access == Access::Open || (route.access == Access::Metrics && has_open_metrics) {
-        if !authenticator.check_rate_limit(&path, client_address(&admin, peer, http.headers())) {
+        if !authenticator.check_rate_limit(http.uri().path(), client_address(&admin, peer, http.headers())) {
             return too_many_requests("Too many requests from this address.", 1).into_response();
         }
-        let nobody =
-            Principal { name: String::new(), role: Role::Viewer, kind: AccountKind::Application, tenant: None };
-        return respond(&admin, found, nobody, Some((authenticator, peer)), http).await;
+        return respond(&admin, found, Principal::nobody(), Some((authenticator, peer)), http).await;
     }
     let caller = match authenticate(&authenticator, peer, http.headers()).await {
         Ok(caller) => caller,
@@ -109,19 +102,14 @@ async fn admit(authenticator: Arc<Authenticator>, peer: Peer, found: Found, http
         Err(error) => return error.into_response(),
     };
     let (own, from) = (caller.tenant.clone(), client_address_text(&admin, peer, http.headers()));
-    let tenant = tenancy::audited_tenant(own.as_deref(), http.uri());
-    let author = Author { account: caller.name.clone(), tenant, is_tenant_account: own.is_some(), from };
-    let answer = admin.tenant_rates.run(own.as_deref(), async {
-        let response = match check_access(route.access, &caller) {
+    let answer = audit::audited(&admin, Author::new(&caller, http.uri(), from), http, |http| async {
+        match check_access(route.access, &caller) {
             Ok(()) => respond(&admin, found, caller, Some((authenticator, peer)), http).await,
             Err(error) => error.into_response(),
-        };
-        if !audit::is_audited(&method, &path) {
-            return response;
         }
-        audit::write_audit_entry(&admin, author, &method, &path, response).await
     });
-    answer.await.unwrap_or_else(|| too_many_requests(request_rate::TOO_MANY, 1).into_response())
+    let answer = admin.tenant_rates.run(own.as_deref(), answer).await;
+    answer.unwrap_or_else(|| too_many_requests(request_rate::TOO_MANY, 1).into_response())
 }
 
 fn check_access(access: Access, caller: &Principal) -> Result<()> {

@@ -113,7 +113,7 @@ async fn make_subscriptions(admin: &Admin, request: &Request, wanted: &[Subscrib
     let client = clients::find(admin, &request.namespace, &request.path_part("clientid")).await?;
     let mut made = Vec::new();
     for (SubscribeBody { topic, qos, nl, rap, rh }, options) in wanted.iter().zip(all_options) {
-        subscriptions::subscribe(admin, &request.namespace, &client.clientid, topic, options).await?;
+        subscriptions::change_one(admin, &request.namespace, (&client.clientid, topic), false, Some(options)).await?;
         let (node, id) = (&client.node, &client.clientid);
         made.push(json!({"node": node, "clientid": id, "topic": topic, "qos": qos, "nl": nl, "rap": rap, "rh": rh}));
     }
@@ -130,8 +130,9 @@ async fn subscribe_all(admin: &Admin, request: Request) -> Result<Reply> {
 
 async fn end_subscriptions(admin: &Admin, request: &Request, unwanted: &[UnsubscribeBody]) -> Result<Reply> {
     unwanted.iter().try_for_each(|body| check_filter(&body.topic))?;
+    let id = request.path_part("clientid");
     for body in unwanted {
-        subscriptions::unsubscribe(admin, &request.namespace, &request.path_part("clientid"), &body.topic).await?;
+        subscriptions::change_one(admin, &request.namespace, (&id, &body.topic), false, None).await?;
     }
     Reply::no_content()
 }

@@ -2,67 +2,49 @@
 
 use std::sync::Arc;
 
-use axum::http::Method;
 use management::Admin;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::error::{Error, Result};
-use super::request::Request;
+use super::{Error, Reply, Request, Result};
 use crate::api::topics::endpoints;
 use crate::http::roles::{needed_role, reaches_accounts};
 use crate::rest::endpoint::Audience;
 use crate::rest::{self, Answer};
 
+/// The handler of a route that does the same as an endpoint, and has no answer.
+pub(super) async fn forward(admin: &Arc<Admin>, endpoint: &str, request: Request) -> Result<Reply> {
+    request.call_v4(admin, endpoint, Value::Null).await?;
+    Reply::no_content()
+}
+
 impl Request {
-    /// Calls an endpoint with the method GET, and returns the field `data` of its answer.
-    pub async fn read_v4<T: DeserializeOwned>(
-        &self,
-        admin: &Arc<Admin>,
-        path: &str,
-        parameters: &[(&str, &str)],
-    ) -> Result<T> {
-        let mut answer = self.call_v4(admin, Method::GET, path, parameters, Value::Null).await?;
-        serde_json::from_value(answer["data"].take()).map_err(Error::internal)
+    /// Calls an endpoint without a body, and returns the field `data` of its answer.
+    pub async fn read_v4<T: DeserializeOwned>(&self, admin: &Arc<Admin>, endpoint: &str) -> Result<T> {
+        serde_json::from_value(self.call_v4(admin, endpoint, Value::Null).await?["data"].take())
+            .map_err(Error::internal)
     }
 
-    /// Calls an endpoint as the caller of this request, and returns its whole answer with `data` and `meta`.
+    /// Calls an endpoint such as `DELETE clients/{clientid}` as the caller of this request, and returns its whole answer.
     ///
-    /// `path` is that of the endpoint's row. The `parameters` fill its placeholders, and the others are the query. The
-    /// endpoint acts as on an HTTP port.
-    pub async fn call_v4(
-        &self,
-        admin: &Arc<Admin>,
-        method: Method,
-        path: &str,
-        parameters: &[(&str, &str)],
-        body: Value,
-    ) -> Result<Value> {
-        let endpoint = endpoints().find(|endpoint| endpoint.method == method && endpoint.path == path);
-        let endpoint = endpoint.ok_or_else(|| Error::internal(format!("there is no endpoint {method} {path}")))?;
-        if self.caller.role < needed_role(&method, path, &self.caller.name)
-            || (self.is_api_key() && reaches_accounts(path))
-            || (!self.namespace.is_platform() && endpoint.audience != Audience::Tenants)
+    /// The parameters of this request's path fill the placeholders. The endpoint acts as on an HTTP port.
+    pub async fn call_v4(&self, admin: &Arc<Admin>, endpoint: &str, body: Value) -> Result<Value> {
+        let (method, path) = endpoint.split_once(' ').unwrap_or_default();
+        let row = endpoints().find(|row| row.method == method && row.path.strip_prefix("/api/v4/") == Some(path));
+        let row = row.ok_or_else(|| Error::internal(format!("there is no endpoint {endpoint}")))?;
+        if self.caller.role < needed_role(&row.method, row.path, &self.caller.name)
+            || (self.is_api_key() && reaches_accounts(row.path))
+            || (!self.namespace.is_platform() && row.audience != Audience::Tenants)
         {
             return Err(Error::forbidden(self.caller.refusal_text()));
         }
-        let mut request = rest::Request::internal(&admin.node, &self.caller.name, self.caller.kind, &body);
-        (request.namespace, request.is_tenant_account) = (self.namespace.clone(), self.caller.tenant.is_some());
-        request.set_consent(self.consent());
-        for (name, value) in parameters {
-            if path.contains(&format!("{{{name}}}")) {
-                request.set_path_part(name, value);
-            } else {
-                request.set_query(name, value);
-            }
-        }
-        match (endpoint.handler)(admin, request).await? {
+        let mut request = rest::Request::internal(&admin.node, self.caller.clone(), &body);
+        (request.namespace, request.consent) = (self.namespace.clone(), self.consent());
+        let named = self.path.iter().filter(|(name, _)| path.contains(&format!("{{{name}}}")));
+        request.path = named.map(|(name, value)| (name.to_string(), value.clone())).collect();
+        match (row.handler)(admin, request).await? {
             Answer::Json(json) => serde_json::from_slice(&json).map_err(Error::internal),
-            Answer::Text(status, text) if !status.is_success() => Err(Error::bad_request(text)),
-            Answer::Text(_, text) => Ok(text.into()),
-            Answer::Done | Answer::Archive(..) | Answer::Csv(..) | Answer::Lines(..) | Answer::File(_) => {
-                Ok(Value::Null)
-            }
+            _ => Ok(Value::Null),
         }
     }
 }

@@ -11,6 +11,7 @@ use auth::{Account, AccountKind, Role};
 use config::{InitialAccount, Management, Secret};
 use node::{Node, RecordKind};
 use parking_lot::RwLock;
+use platform::Clock;
 use security::PUBLIC_PASSWORD;
 use tokio::sync::watch;
 
@@ -169,7 +170,8 @@ impl Accounts {
     /// Finds an account that may log in now. Its tenant must be active.
     pub fn find_admitted(&self, kind: AccountKind, name: &str) -> Option<Account> {
         let is_active = |tenant: &str| self.node.access_control().lists().is_active_tenant(tenant);
-        self.find(kind, name).filter(|it| it.may_log_in(now_secs()) && it.tenant.as_deref().is_none_or(is_active))
+        self.find(kind, name)
+            .filter(|it| it.may_log_in(Clock::epoch_secs()) && it.tenant.as_deref().is_none_or(is_active))
     }
 
     /// True for the name of the account that the configuration defines.
@@ -278,10 +280,6 @@ pub fn random_secret() -> String {
     const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
     let letter = |byte: u8| char::from(LETTERS[usize::from(byte % 32)]);
     platform::random::bytes::<32>().into_iter().map(letter).collect()
-}
-
-pub fn now_secs() -> u64 {
-    platform::Clock::epoch().0 / 1_000
 }
 
 /// Returns 16 hex digits that depend only on a text, so that all nodes give the same key or name to an application.

@@ -1,7 +1,6 @@
 //! The one check and the writes of the built-in ACL rules (ADR 0173). Names are those inside the namespace of a change.
 
-use std::collections::BTreeMap;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use auth::{AclEntry, AclRule, Kind, Lists};
@@ -11,12 +10,10 @@ use node::Node;
 use platform::Clock;
 use tokio::sync::Mutex;
 
-use super::check_name;
-use super::records;
 use super::tenant_state::check_tenant;
-use crate::Namespace;
-use crate::Policy;
-use crate::refusal::{Code, Refusal, Result, run_blocking};
+use super::{check_name, records};
+use crate::refusal::{Refusal, Result, run_blocking};
+use crate::{Namespace, Policy};
 
 /// Maximum number of rules in a list, unless a named source sets `max_rules`.
 pub const RULES_MAX: usize = 1_000;
@@ -36,10 +33,7 @@ pub fn check_rule(kind: Kind, stored: &str, AclRule { topic, action, only, .. }:
     }
     let filter = topic.strip_prefix("eq ").unwrap_or(topic);
     if filter.contains('\0') || mqtt::topic::ParsedFilter::parse(filter, None).is_none() {
-        return Err(Refusal {
-            field: "topic",
-            ..Refusal::new(Code::BadTopic, "bad_topic", format!("{topic} is no topic filter"))
-        });
+        return Err(Refusal { field: "topic", ..Refusal::bad_topic(format!("{topic} is no topic filter")) });
     }
     if only.qos.iter().any(|qos| *qos > 2) {
         return Err(Refusal::of_field("qos", "a QoS is 0, 1 or 2"));

@@ -38,7 +38,11 @@ impl NamedBan {
     pub fn new(namespace: &Namespace, kind: Kind, who: &str, by: String, reason: Option<String>) -> NamedBan {
         let (reason, by_tenant) = (reason.unwrap_or_default(), namespace.is_by_tenant());
         let who = Ban::canonical_name(kind, &namespace.qualify(who));
-        NamedBan { kind, who, ban: Ban { by, reason, at: now_secs(), until: None, by_tenant, keeps_sessions: true } }
+        NamedBan {
+            kind,
+            who,
+            ban: Ban { by, reason, at: Clock::epoch_secs(), until: None, by_tenant, keeps_sessions: true },
+        }
     }
 
     /// Finds the mistakes that need no cluster.
@@ -58,7 +62,7 @@ impl NamedBan {
         self.check()?;
         check_author(node, namespace, self.kind, &self.who)?;
         tenant::of(&self.who).map_or(Ok(()), |owner| check_tenant(node, owner)).map_err(Refusal::bad_parameter)?;
-        match namespace.is_platform() || self.ban.is_active(now_secs()) {
+        match namespace.is_platform() || self.ban.is_active(Clock::epoch_secs()) {
             true => Ok(()),
             false => Err(Refusal::of_field("until", "until must be in the future")),
         }
@@ -67,17 +71,16 @@ impl NamedBan {
 
 /// Returns the bans of a namespace that are in force, under their names there.
 pub fn list<'a>(lists: &'a Lists, namespace: &Namespace) -> Vec<(Kind, &'a str, &'a Ban)> {
-    lists.bans(now_secs()).into_iter().filter_map(|(kind, who, ban)| Some((kind, namespace.strip(who)?, ban))).collect()
-}
-
-/// Returns the seconds since 1970.
-pub fn now_secs() -> u64 {
-    Clock::epoch().0 / 1_000
+    lists
+        .bans(Clock::epoch_secs())
+        .into_iter()
+        .filter_map(|(kind, who, ban)| Some((kind, namespace.strip(who)?, ban)))
+        .collect()
 }
 
 /// Returns the ban that is in force for exactly this name.
 pub fn find(node: &Node, kind: Kind, who: &str) -> Option<Ban> {
-    node.access_control().lists().ban(kind, who, now_secs()).cloned()
+    node.access_control().lists().ban(kind, who, Clock::epoch_secs()).cloned()
 }
 
 /// Returns a ban as the account of a request may see it. The platform keeps its reasons to itself.
@@ -102,7 +105,7 @@ fn check_author(node: &Node, namespace: &Namespace, kind: Kind, who: &str) -> Re
 
 /// Returns the losses by these bans, and lets them end the sessions of their clients if all nodes have counted.
 pub async fn count_losses(admin: &Admin, bans: &mut [NamedBan]) -> Losses {
-    let active = bans.iter().filter(|it| it.ban.is_active(now_secs())).map(|it| (it.kind, it.who.clone()));
+    let active = bans.iter().filter(|it| it.ban.is_active(Clock::epoch_secs())).map(|it| (it.kind, it.who.clone()));
     let (losses, is_counted) = losses::of_bans(admin, &Vec::from_iter(active)).await;
     bans.iter_mut().for_each(|it| it.ban.keeps_sessions = !is_counted);
     losses
@@ -126,8 +129,9 @@ pub async fn write(node: &Arc<Node>, namespace: &Namespace, bans: Vec<NamedBan>,
         }
     }
     check_counts(node, &admitted, &[])?;
-    let record =
-        |it: &NamedBan| (Ban::key(it.kind, &it.who), records::encode(&it.ban).filter(|_| it.ban.is_active(now_secs())));
+    let record = |it: &NamedBan| {
+        (Ban::key(it.kind, &it.who), records::encode(&it.ban).filter(|_| it.ban.is_active(Clock::epoch_secs())))
+    };
     records::write_by(node, admitted.iter().map(record).collect(), policy).await
 }
 
@@ -139,7 +143,7 @@ pub fn check_counts(node: &Node, written: &[NamedBan], removed: &[(Kind, String)
 pub fn check_counts_in(lists: &Lists, written: &[NamedBan], removed: &[(Kind, String)]) -> Result<()> {
     // Bans that have ended count until they are removed.
     let is_stored = |kind, who: &str| lists.ban(kind, who, 0).is_some();
-    let added = written.iter().filter(|it| it.ban.is_active(now_secs()) && !is_stored(it.kind, &it.who));
+    let added = written.iter().filter(|it| it.ban.is_active(Clock::epoch_secs()) && !is_stored(it.kind, &it.who));
     let added = BTreeSet::from_iter(added.map(|it| (it.kind, it.who.as_str(), 1)));
     let removed =
         removed.iter().filter(|(kind, who)| is_stored(*kind, who)).map(|(kind, who)| (*kind, who.as_str(), -1));
@@ -183,8 +187,9 @@ pub async fn delete_all(node: &Arc<Node>, namespace: &Namespace) -> Result<()> {
 pub async fn create_configured(node: &Arc<Node>) {
     let Some(file) = node.settings().access.ban_bootstrap_file.clone() else { return };
     let created = async {
-        let rows =
-            run_blocking(move || ban_file::read_file(&file, now_secs())).await?.map_err(Refusal::bad_parameter)?;
+        let rows = run_blocking(move || ban_file::read_file(&file, Clock::epoch_secs()))
+            .await?
+            .map_err(Refusal::bad_parameter)?;
         let bans =
             rows.into_iter().map(|(kind, who, ban)| NamedBan { kind, who: Ban::canonical_name(kind, &who), ban });
         // The other bans must hold, also if a tenant is missing.

@@ -15,7 +15,7 @@ pub fn left_behind(node: &Node, former: Option<&str>) -> String {
     let stays = |kind: Kind, name: &str| {
         kind != Kind::All && mqtt::tenant::of(name) == former && (former.is_some() || kind == Kind::ClientId)
     };
-    let bans = lists.bans(Clock::epoch().0 / 1_000).iter().filter(|(kind, name, _)| stays(*kind, name)).count();
+    let bans = lists.bans(Clock::epoch_secs()).iter().filter(|(kind, name, _)| stays(*kind, name)).count();
     let acl = lists.all_acl_entries().iter().filter(|(kind, name, _)| stays(*kind, name)).count();
     let tenants = Vec::from_iter(lists.tenants().map(|(name, _)| name.clone()));
     drop(lists);

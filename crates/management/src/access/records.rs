@@ -66,11 +66,3 @@ async fn write_batch(node: &Node, records: Vec<RecordWrite>) -> Result<()> {
         )),
     }
 }
-
-/// Removes a record if it exists, and returns whether it did.
-pub async fn remove(node: &Node, exists: bool, key: Vec<u8>) -> Result<bool> {
-    if exists {
-        write(node, vec![(key, None)]).await?;
-    }
-    Ok(exists)
-}

@@ -73,10 +73,10 @@ pub async fn import(
     options: ImportOptions,
     job: ListedJob,
 ) -> Result<ImportedUsers> {
-    if store.is_tenant_account && ImportJob::find(&store.namespace, None).len() > 1 {
+    if store.namespace.is_by_tenant() && ImportJob::find(&store.namespace, None).len() > 1 {
         return Err(Refusal::new(Code::Unknown, "busy", "another import of this tenant is running"));
     }
-    let queue = if store.is_tenant_account { &TENANT_TURN } else { &TURN };
+    let queue = if store.namespace.is_by_tenant() { &TENANT_TURN } else { &TURN };
     let _turn = tokio::select! {
         turn = queue.lock() => turn,
         () = job.0.cancelled() => return Err(cancelled()),
@@ -124,7 +124,7 @@ fn read_changes(
     let ImportOptions { column, superusers, hash, .. } = options;
     let read =
         user_file::read(bytes, Format { kind: store.kind, column, superusers, hash: hash.unwrap_or(store.hash) })?;
-    if store.is_tenant_account && read.users.len() > TENANT_ROWS_MAX {
+    if store.namespace.is_by_tenant() && read.users.len() > TENANT_ROWS_MAX {
         return Err(FileError::of_file(format!("it has more than {TENANT_ROWS_MAX} users; split it")));
     }
     let mut report = ImportedUsers { total: read.users.len(), notes: read.notes, ..ImportedUsers::default() };

@@ -25,8 +25,6 @@ pub struct UserStore {
     pub scram_rounds: Option<u32>,
     /// Users outside of it are not found.
     pub namespace: Namespace,
-    /// True if the account of a tenant makes the changes.
-    pub is_tenant_account: bool,
 }
 
 impl UserStore {
@@ -37,7 +35,6 @@ impl UserStore {
             hash: source.new_passwords,
             scram_rounds: source.scram.map(|it| it.rounds),
             namespace: Namespace::PLATFORM,
-            is_tenant_account: false,
         }
     }
 
@@ -55,20 +52,16 @@ impl UserStore {
             hash: best.map_or_else(of_plugin, |(_, it)| it.new_passwords),
             scram_rounds,
             namespace: Namespace::PLATFORM,
-            is_tenant_account: false,
         }
     }
 
     /// Like [`UserStore::of_group`], for a request. Refuses a group that has neither a source nor users, as it is likely misspelt.
     pub fn of_known_group(node: &Node, namespace: &Namespace, group: &str, kind: Kind) -> Result<UserStore> {
-        let settings = node.settings();
-        let (namespace, is_tenant_account) = (namespace.clone(), namespace.is_by_tenant());
         // A tenant must not learn which groups exist.
-        let is_known = is_tenant_account || UserStore::is_known_group(node, group);
-        let unknown = || Refusal::bad_parameter(format!("no source of authentication has the group {group}"));
-        is_known
-            .then(|| UserStore { namespace, is_tenant_account, ..UserStore::of_group(&settings, group, kind) })
-            .ok_or_else(unknown)
+        if !namespace.is_by_tenant() && !UserStore::is_known_group(node, group) {
+            return Err(Refusal::bad_parameter(format!("no source of authentication has the group {group}")));
+        }
+        Ok(UserStore { namespace: namespace.clone(), ..UserStore::of_group(&node.settings(), group, kind) })
     }
 
     /// True if a group has a source, a zone or users.

@@ -104,6 +104,6 @@ pub async fn before_removal(admin: &Admin, name: &str) -> Losses {
         let left = query::send(node, name, HAND_OVER_LIMIT + query::TIMEOUT, &HandOver).await;
         return left.and_then(Result::ok).unwrap_or(held).losses();
     }
-    let counts = query::query_nodes_outcomes(admin, others, COUNT_LIMIT, CountWaitingFor(name.to_owned())).await;
-    Losses::of_sessions(counts.into_iter().filter_map(|(_, count)| count?.ok()).sum())
+    let counts = query::ask_nodes(admin, others, COUNT_LIMIT, CountWaitingFor(name.to_owned())).await;
+    Losses::of_sessions(counts.into_iter().map(|(_, count)| count).sum())
 }

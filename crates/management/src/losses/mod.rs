@@ -64,10 +64,10 @@ async fn count_everywhere(
     query: impl query::Query<Reply = Option<Tally>>,
 ) -> (Tally, Vec<String>) {
     let (nodes, mut all, mut silent) = (admin.node.cluster_status().await.running_nodes, Tally::default(), Vec::new());
-    for (node, outcome) in query::query_nodes_outcomes(admin, nodes, limit, query).await {
-        match outcome {
-            Some(Ok(Some(tally))) => all = all.plus(tally),
-            _ => silent.push(node),
+    for (node, reply) in query::query_nodes(admin, &nodes, limit, query).await {
+        match reply.flatten() {
+            Some(tally) => all = all.plus(tally),
+            None => silent.push(node),
         }
     }
     (all, silent)

@@ -39,9 +39,9 @@ pub async fn settle(admin: &Admin, mut users: Vec<(Kind, String)>) -> Result<Vec
         }
         // A node that has failed once would cost a time-out for each part.
         missing.extend(replies.extract_if(.., |(_, reply)| !matches!(reply, Ok(true))).map(|(name, _)| name));
-        let nodes = replies.into_iter().map(|(name, _)| name).collect();
-        let outcomes = query::query_nodes_outcomes(admin, nodes, MARK_WAIT, Disconnect(part)).await;
-        replies = outcomes.into_iter().map(|(name, reply)| (name, reply.unwrap_or(Ok(false)))).collect();
+        let nodes = Vec::from_iter(replies.into_iter().map(|(name, _)| name));
+        let outcomes = query::query_nodes(admin, &nodes, MARK_WAIT, Disconnect(part)).await;
+        replies = outcomes.into_iter().map(|(name, reply)| (name, Ok(reply.unwrap_or(false)))).collect();
     }
     missing.extend(replies.into_iter().filter(|(_, reply)| !matches!(reply, Ok(true))).map(|(name, _)| name));
     missing.sort();

@@ -2,15 +2,17 @@
 //!
 //! An unload ends no subscriptions, because a load often follows, and clients would not notice the loss of a subscription.
 
+use std::sync::Arc;
+
 use auth::Sources;
 use config::{BackEndSettings, BackEndSource};
 use net::tls::psk::PreSharedKeys;
 
-use super::{PluginChange, Plugins, PreparedChange};
+use super::{PluginChange, PreparedChange};
 use crate::Admin;
 use crate::access::users;
 
-pub(super) fn prepare_back_end<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
+pub(super) fn prepare_back_end<'a>(admin: &'a Arc<Admin>, change: &'a PluginChange) -> PreparedChange<'a> {
     let name = change.name.trim_start_matches("emqx_auth_");
     let own = change.after.back_ends.all.iter().filter(|source| source.name == name);
     // The first login source closes the cluster to local clients for good, so a useless one is not loaded.
@@ -23,10 +25,7 @@ pub(super) fn prepare_back_end<'a>(Plugins { admin, .. }: &'a Plugins, change: &
     Ok(Box::pin(install_auth_sources(admin, sources)))
 }
 
-pub(super) fn prepare_built_in_auth<'a>(
-    Plugins { admin, .. }: &'a Plugins,
-    change: &'a PluginChange,
-) -> PreparedChange<'a> {
+pub(super) fn prepare_built_in_auth<'a>(admin: &'a Arc<Admin>, change: &'a PluginChange) -> PreparedChange<'a> {
     let PluginChange { name, before, after, .. } = change;
     let sources = auth_sources_for_change(admin, change)?;
     Ok(Box::pin(async move {
@@ -38,10 +37,7 @@ pub(super) fn prepare_built_in_auth<'a>(
     }))
 }
 
-pub(super) fn prepare_hook_servers<'a>(
-    Plugins { admin, .. }: &'a Plugins,
-    change: &'a PluginChange,
-) -> PreparedChange<'a> {
+pub(super) fn prepare_hook_servers<'a>(admin: &'a Arc<Admin>, change: &'a PluginChange) -> PreparedChange<'a> {
     let setup = admin.integration.exhook.prepare(&change.after)?;
     // Rebuild the authentication and ACL sources too, because they hold the position of the hook servers in the chain.
     let sources = auth_sources_for_change(admin, change)?;
@@ -51,7 +47,7 @@ pub(super) fn prepare_hook_servers<'a>(
     }))
 }
 
-pub(super) fn prepare_acl_file<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
+pub(super) fn prepare_acl_file<'a>(admin: &'a Arc<Admin>, change: &'a PluginChange) -> PreparedChange<'a> {
     let is_on = change.after.modules.acl_internal;
     let sources = admin.node.access_control().prepare_rules(&change.after)?;
     Ok(Box::pin(async move {
@@ -74,10 +70,7 @@ pub(super) async fn install_auth_sources(admin: &Admin, sources: Sources) {
     admin.node.renew_auth_sources().await;
 }
 
-pub(super) fn prepare_pre_shared_keys<'a>(
-    Plugins { admin, .. }: &'a Plugins,
-    change: &'a PluginChange,
-) -> PreparedChange<'a> {
+pub(super) fn prepare_pre_shared_keys<'a>(admin: &'a Arc<Admin>, change: &'a PluginChange) -> PreparedChange<'a> {
     let listeners = change.after.all_listeners();
     let keyed: Vec<_> = listeners.filter_map(|it| Some((it.full_name(), it.tls.as_ref()?.psk.clone()?))).collect();
     for (_, psk) in &keyed {

@@ -1,13 +1,15 @@
 //! Load, unload and reload of the gateway plugins. Their ports are listeners of the node.
 
+use std::sync::Arc;
+
 use config::gateways::Kind;
 use node::PreparedSettings;
 use node::listeners::ListenerControlError;
 
-use super::{PluginChange, Plugins, PreparedChange};
+use super::{PluginChange, PreparedChange};
 use crate::Admin;
 
-pub(super) fn prepare<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
+pub(super) fn prepare<'a>(admin: &'a Arc<Admin>, change: &'a PluginChange) -> PreparedChange<'a> {
     let Some(gateway) = change.after.gateways.iter().find(|it| it.kind.plugin() == change.name) else {
         return Ok(Box::pin(admin.gateways.apply()));
     };

@@ -48,6 +48,8 @@ struct PluginChange {
     sources: Option<Sources>,
     /// True for a load, unload or reload of this plugin, and false for a change of settings.
     is_command: bool,
+    /// Creates the HTTP service of a port.
+    server: fn(&Arc<Admin>, AccountKind) -> PortServer,
 }
 
 /// The result of the prepare phase: a future that commits the change, or the reason why nothing changes.
@@ -106,9 +108,9 @@ impl Plugins {
                 .map_err(|problems| fault_lines(&Fault::from_config_problems(problems)).join("; "))
         });
         let after = Arc::new(read.await.map_err(refusal_without_change("parse_config_file_failed"))?);
-        let change = PluginChange { name, before, after, sources: None, is_command: true };
+        let change = PluginChange { name, before, after, sources: None, is_command: true, server: self.server };
         let error = if name == auth::FILE_MODULE { "bad_rules" } else { "failed" };
-        let commit = (plugin.prepare)(self, &change).map_err(refusal_without_change(error))?;
+        let commit = (plugin.prepare)(&self.admin, &change).map_err(refusal_without_change(error))?;
         let ports = gateway::prepare_ports(&self.admin, &change).await.map_err(refusal_without_change(error))?;
         if let Some(switch) = switch {
             let written = run_blocking(move || {

@@ -96,10 +96,11 @@ impl Plugins {
             after: after.clone(),
             sources: sources.clone(),
             is_command: false,
+            server: self.server,
         };
         let concerned = ROWS.iter().filter(|row| is_plugin_affected(row, &before, &after, &keys));
         let changes: Vec<_> = concerned.map(|row| (row.prepare, change(row.name))).collect();
-        let commits = changes.iter().map(|(prepare, change)| prepare(self, change));
+        let commits = changes.iter().map(|(prepare, change)| prepare(&self.admin, change));
         let commits = commits.collect::<Result<Vec<_>, _>>().map_err(Fault::list_of_one)?;
 
         let has_new_acl = of_rules.is_some() || keys.iter().any(|key| key.contains("acl") || key.ends_with(".zone"));

@@ -1,12 +1,14 @@
 //! The table of the EMQ X 4.4 plugins and modules that FlockMQ supports.
 
+use std::sync::Arc;
 use std::sync::LazyLock;
 
 use config::BACK_ENDS;
 use config::ReloadSection::{self, Prefix};
 
 use super::handle::ModuleList;
-use super::{PluginChange, Plugins, PreparedChange, access, features, gateway};
+use super::{PluginChange, PreparedChange, access, features, gateway};
+use crate::Admin;
 
 /// A plugin or a module.
 #[derive(Clone, Copy)]
@@ -21,7 +23,7 @@ pub struct Plugin {
 }
 
 /// A function for the prepare phase of a load, unload or reload. It checks the change, but applies nothing.
-type PrepareFn = for<'a> fn(&'a Plugins, &'a PluginChange) -> PreparedChange<'a>;
+type PrepareFn = for<'a> fn(&'a Arc<Admin>, &'a PluginChange) -> PreparedChange<'a>;
 
 /// All plugins sorted by name, followed by all modules sorted by name.
 pub static ROWS: LazyLock<Vec<Plugin>> = LazyLock::new(|| {

@@ -251,8 +251,7 @@ impl QueueReader {
 /// Returns the parts in the order of their places. Removes the nodes that do not answer.
 async fn find_parts(admin: &Admin, nodes: &mut Vec<String>, range: &QueueRange) -> VecDeque<Part> {
     let (asked, mut copies) = (std::mem::take(nodes), BTreeMap::<_, Vec<_>>::new());
-    for (node, outcome) in query::query_nodes_outcomes(admin, asked, query::TIMEOUT, ListParts(range.clone())).await {
-        let Some(Ok(parts)) = outcome else { continue };
+    for (node, parts) in query::ask_nodes(admin, asked, query::TIMEOUT, ListParts(range.clone())).await {
         for part in parts {
             let owner = matches!(part.place, Place::Shard(_)).then(|| node.clone());
             copies.entry((part.place, owner)).or_default().push((node.clone(), part));
@@ -264,10 +263,8 @@ async fn find_parts(admin: &Admin, nodes: &mut Vec<String>, range: &QueueRange) 
 
 async fn read_slice(admin: &Admin, part: &Part, range: &QueueRange, skipped: usize) -> Reading {
     let asked = ReadPart(part.place, range.clone(), skipped);
-    match query::query_nodes_outcomes(admin, part.nodes[..1].to_vec(), query::TIMEOUT, asked).await.pop() {
-        Some((_, Some(Ok(reading)))) => reading,
-        _ => Err(ReadFailure::Silent),
-    }
+    let reply = query::ask_nodes(admin, part.nodes[..1].to_vec(), query::TIMEOUT, asked).await.pop();
+    reply.map_or(Err(ReadFailure::Silent), |(_, reading)| reading)
 }
 
 /// Reads a batch, with all slices of a large message. The batch is empty if that message is consumed meanwhile.

@@ -18,13 +18,11 @@ pub async fn remove_inflight(admin: &Admin, id: &str, msgid: &str) -> Result<()>
     for _ in 0..TRIES_MAX {
         let asked = RemoveInflight(id.to_owned(), sum);
         misses += 1;
-        for (node, outcome) in
-            query::query_nodes_outcomes(admin, std::mem::take(&mut nodes), query::TIMEOUT, asked).await
-        {
-            if let Some(Ok(true)) = outcome {
+        for (node, reply) in query::query_nodes(admin, &std::mem::take(&mut nodes), query::TIMEOUT, asked).await {
+            if reply == Some(true) {
                 (was_found, misses) = (true, 0);
             }
-            if let Some(Ok(_)) = outcome { nodes.push(node) } else { silent.push(node) }
+            if reply.is_some() { nodes.push(node) } else { silent.push(node) }
         }
         match silent.first() {
             _ if misses < MISSES_MAX => tokio::time::sleep(PAUSE).await,

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::access::records;
 use crate::plugins::handle::{ApplyMode, SettingsJob};
-use crate::query::{self, Query, TIMEOUT};
+use crate::query::{self, TIMEOUT, query_nodes};
 use crate::settings::edits::EditRequest;
 use crate::settings::history::{Author, ChangeRecord, Edits, History, SETTINGS_CHANGES};
 use crate::settings::report::{Fault, Faults, Outcome, Report, combine_outcomes};
@@ -169,16 +169,6 @@ async fn run_job_on_nodes(admin: &Admin, nodes: &[String], job: SettingsJob) -> 
     let silent = || Err(vec![Fault { may_have_changed, ..Fault::from("the node does not answer".to_owned()) }]);
     let replies = query_nodes(admin, nodes, STEP_LIMIT, Perform(job)).await;
     combine_outcomes(replies.into_iter().map(|(node, reply)| (node, reply.unwrap_or_else(silent))).collect())
-}
-
-async fn query_nodes<Q: Query>(
-    admin: &Admin,
-    nodes: &[String],
-    limit: Duration,
-    query: Q,
-) -> Vec<(String, Option<Q::Reply>)> {
-    let outcomes = query::query_nodes_outcomes(admin, nodes.to_vec(), limit, query).await;
-    outcomes.into_iter().map(|(node, outcome)| (node, outcome.and_then(Result::ok))).collect()
 }
 
 /// Returns a digest of this node's settings history. A record never changes, so only the ids are hashed.

@@ -125,8 +125,7 @@ async fn remove_data(admin: &Admin, nodes: &[String], names: &[String]) -> Optio
 
 /// Returns `None` unless each node replies.
 async fn ask_each<Q: Query>(admin: &Admin, nodes: &[String], limit: Duration, query: Q) -> Option<Vec<Q::Reply>> {
-    let outcomes = query::query_nodes_outcomes(admin, nodes.to_vec(), limit, query).await;
-    outcomes.into_iter().map(|(_, outcome)| outcome?.ok()).collect()
+    query::query_nodes(admin, nodes, limit, query).await.into_iter().map(|(_, reply)| reply).collect()
 }
 
 async fn remove_local_data(node: &Arc<Node>, names: Vec<String>) -> Option<Found> {
@@ -146,8 +145,7 @@ async fn finish(admin: &Admin, names: Vec<String>, nodes: Vec<String>) {
     if names.is_empty() {
         return;
     }
-    let named = query::query_nodes_outcomes(admin, nodes.clone(), query::TIMEOUT, SelectNamed(names.clone())).await;
-    let named = Vec::from_iter(named.into_iter().filter_map(|(node, outcome)| Some((node, outcome?.ok()?))));
+    let named = query::ask_nodes(admin, nodes.clone(), query::TIMEOUT, SelectNamed(names.clone())).await;
     let (node, _turn, at) = (&admin.node, TURN.lock().await, Clock::epoch().0);
     let mut old = Vec::from_iter(tombstones(node).into_iter().map(|(name, tombstone)| (tombstone.at, name)));
     old.sort_unstable();
@@ -175,13 +173,13 @@ fn tombstones(node: &Node) -> BTreeMap<String, Tombstone> {
 pub(super) async fn find_references(admin: &Admin, name: &str) -> Vec<String> {
     let (status, tombstone) =
         (admin.node.cluster_status().await, Tombstone::find(&admin.node, name).unwrap_or_default());
-    let outcomes =
-        query::query_nodes_outcomes(admin, status.running_nodes, query::TIMEOUT, FindReferences(name.to_owned())).await;
+    let replies =
+        query::query_nodes(admin, &status.running_nodes, query::TIMEOUT, FindReferences(name.to_owned())).await;
     let mut found = BTreeSet::new();
-    for (node, outcome) in outcomes.into_iter().chain(status.stopped_nodes.into_iter().map(|node| (node, None))) {
+    for (node, reply) in replies.into_iter().chain(status.stopped_nodes.into_iter().map(|node| (node, None))) {
         let unchecked =
             || tombstone.naming_nodes.contains(&node).then(|| format!("a setting of {node}, which does not answer"));
-        found.extend(outcome.and_then(|it| it.ok()).unwrap_or_else(|| unchecked().into_iter().collect()));
+        found.extend(reply.unwrap_or_else(|| unchecked().into_iter().collect()));
     }
     found.into_iter().collect()
 }

@@ -14,10 +14,6 @@ use platform::log::Level;
 use super::{ClusterTrace, TRACES};
 use crate::Admin;
 
-pub fn now_secs() -> u64 {
-    Clock::epoch().0 / 1000
-}
-
 /// All traces, by name.
 pub fn cluster_traces(admin: &Admin) -> BTreeMap<String, ClusterTrace> {
     let records = admin.node.records(TRACES).all();
@@ -26,7 +22,7 @@ pub fn cluster_traces(admin: &Admin) -> BTreeMap<String, ClusterTrace> {
 
 /// Opens the files of the traces that run now, closes those of the others, and deletes the files of deleted traces.
 pub async fn update_trace_files(admin: &Admin) {
-    let now = now_secs();
+    let now = Clock::epoch_secs();
     let known = cluster_traces(admin);
     let files = known.iter().map(|(name, trace)| file_name(name, trace)).collect();
     let mut traces = admin.traces.lock().await;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use config::Backups;
 use node::AlarmHandle;
+use platform::Clock;
 use serde_json::json;
 
-use super::exports::now_secs;
 use super::{Transfer, failed};
 use crate::Refusal;
 use crate::refusal::run_blocking;
@@ -40,6 +40,6 @@ pub async fn run_backup_schedule(schedule: Option<Backups>, transfer: Transfer, 
 /// Returns the time until the next backup is due.
 fn time_until_next_backup(interval: Duration, transfer: &Transfer) -> Duration {
     let Some(last) = transfer.exports.backups().pop() else { return Duration::ZERO };
-    let since = Duration::from_secs(now_secs().saturating_sub(last.written_at));
+    let since = Duration::from_secs(Clock::epoch_secs().saturating_sub(last.written_at));
     interval.saturating_sub(since)
 }

@@ -7,6 +7,7 @@ use auth::{AccountKind, AclEntry, AclRule, Ban, Kind, Lists};
 use config::UserHash;
 use emqx4::Record;
 use node::Node;
+use platform::Clock;
 use serde_json::from_slice;
 use tokio::runtime::Handle;
 
@@ -85,7 +86,7 @@ impl Entries {
         records.iter().chain(&*acl).for_each(|record| done.count(record.kind, 1));
         done.count("bans", bans.len());
         // Writing a ban that has ended would remove a later one of its name.
-        bans.retain(|it| it.ban.is_active(bans::now_secs()));
+        bans.retain(|it| it.ban.is_active(Clock::epoch_secs()));
         let records = records.drain(..).map(|it| (it.key, Some(it.value))).collect();
         wait(node, records::write_many(node, records))?;
         wait(node, bans::write(node, &Namespace::PLATFORM, std::mem::take(bans), Policy::Replace))?;

@@ -11,7 +11,7 @@ use node::set_aside::{read_records, read_retained};
 use platform::Clock;
 use platform::format::local_time;
 
-use super::exports::{self, Export, now_secs};
+use super::exports::{self, Export};
 use super::json_file::BATCH;
 use super::reader::OwnSections;
 use super::spool::{Source, Spool};
@@ -23,21 +23,21 @@ use crate::settings::history::{History, SETTINGS_CHANGES};
 impl Job {
     /// Writes an export. Users, ACL rules, bans and accounts come from one snapshot. Retained messages are read in batches.
     pub fn export(&self, with_retained: bool) -> Result<Export> {
-        let (name, at) = self.exports.new_name(now_secs());
+        let (name, at) = self.exports.new_name(Clock::epoch_secs());
         let write = |out: &mut dyn Write| self.write(out, Extent::Cluster(Accounts::Included), at, with_retained);
         self.exports.create(&name, at, write).map_err(failed)
     }
 
     /// Writes an export with the records and the retained messages of one tenant, and nothing of the platform.
     pub fn export_tenant(&self, tenant: &str) -> Result<Export> {
-        let (name, at) = self.exports.new_name(now_secs());
+        let (name, at) = self.exports.new_name(Clock::epoch_secs());
         let name = name.replacen("export", &format!("export-{tenant}"), 1);
         self.exports.create(&name, at, |out| self.write(out, Extent::Tenant(tenant), at, true)).map_err(failed)
     }
 
     /// Writes a scheduled backup, and deletes all but the latest `keep` backups.
     pub(super) fn back_up(&self, keep: usize) -> io::Result<()> {
-        let (at, extent) = (now_secs(), Extent::Cluster(Accounts::Included));
+        let (at, extent) = (Clock::epoch_secs(), Extent::Cluster(Accounts::Included));
         self.exports.create(&exports::backup_name(at), at, |out| self.write(out, extent, at, true))?;
         let backups = self.exports.backups();
         backups.iter().rev().skip(keep).try_for_each(|old| self.exports.delete(&old.name).map(drop))

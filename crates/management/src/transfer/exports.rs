@@ -136,10 +136,6 @@ impl Exports {
     }
 }
 
-pub(super) fn now_secs() -> u64 {
-    platform::Clock::epoch().0 / 1_000
-}
-
 /// Returns the file name of an archive, such as `emqx-export-2020-03-24-18-31-21.007.tar.gz`. `at` is in milliseconds.
 pub fn archive_name(at: u64) -> String {
     format!("emqx-export-{}.{:03}{}", local_time(at).replace([' ', ':'], "-"), at % 1_000, archive::ENDING)

@@ -4,9 +4,10 @@ use std::io::{self, Write};
 
 use emqx4::{Record, lenient};
 use emqx5::data::archive::{self, Archive};
+use platform::Clock;
 use serde_json::{Map, Value};
 
-use super::exports::{Export, Exports, now_secs};
+use super::exports::{Export, Exports};
 use super::json_file::{JsonFile, NotJson};
 use super::reader::ExportReader;
 use super::spool::{CHUNK_BYTES, Source, Spool, first_bytes, read_up_to};
@@ -64,7 +65,7 @@ fn decode_base64(text: &mut Source, out: &mut Spool) -> io::Result<()> {
 impl Job {
     /// Stores the text of an export as a file.
     pub fn save_uploaded_export(&self, filename: Option<&str>, text: Source) -> Result<Export> {
-        let (new, at) = self.exports.new_name(now_secs());
+        let (new, at) = self.exports.new_name(Clock::epoch_secs());
         let name = filename.unwrap_or(&new);
         let is_valid = name.ends_with(".json") && self.exports.is_valid_name(name);
         match JsonFile::open(text, &self.exports.data_dir) {
@@ -85,7 +86,7 @@ impl Job {
         } else if self.exports.find(name).is_some() {
             return Err(refusal("bad_filename", format!("the file {name} exists already")));
         }
-        self.exports.create(name, now_secs(), |out| io::copy(&mut packed, out).map(drop)).map_err(failed)
+        self.exports.create(name, Clock::epoch_secs(), |out| io::copy(&mut packed, out).map(drop)).map_err(failed)
     }
 }
 

@@ -88,6 +88,7 @@ impl ClientFilter {
             let parse = |text: &str| text.parse::<u64>().map_err(|_| conversion_error(text, "integer"));
             request.query(name).map(parse).transpose()
         };
+        let truth = |text: &str| text.parse().map_err(|_| conversion_error(text, "atom"));
         let range = |name: &str, unit: u64| -> Result<Range> {
             let in_unit = |bound: Option<u64>| bound.map(|bound| bound.saturating_mul(unit));
             let (least, most) = (number(&format!("_gte_{name}"))?, number(&format!("_lte_{name}"))?);
@@ -95,21 +96,13 @@ impl ClientFilter {
         };
         let proto_ver_text = text("proto_ver").filter(|version| version.contains('.'));
         let query = ClientFilter {
-            namespace: Namespace::PLATFORM,
             clientid: text("clientid"),
             username: text("username"),
-            clientids: Vec::new(),
-            usernames: Vec::new(),
             proto_name: text("proto_name"),
             zone: text("zone"),
             ip_address: text("ip_address"),
             conn_state: text("conn_state"),
-            clean_start: match request.query("clean_start") {
-                None => None,
-                Some("true") => Some(true),
-                Some("false") => Some(false),
-                Some(other) => return Err(conversion_error(other, "atom")),
-            },
+            clean_start: request.query("clean_start").map(truth).transpose()?,
             proto_ver: if proto_ver_text.is_some() { Some(TEXT_VERSION.into()) } else { number("proto_ver")? },
             proto_ver_text,
             like_clientid: text("_like_clientid"),
@@ -120,6 +113,7 @@ impl ClientFilter {
             mqueue_len: range("mqueue_len", 1)?,
             mqueue_bytes: range("mqueue_bytes", 1)?,
             mqueue_dropped: range("mqueue_dropped", 1)?,
+            ..ClientFilter::default()
         };
         Ok(Some(query).filter(|query| *query != ClientFilter::default()))
     }

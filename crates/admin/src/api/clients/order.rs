@@ -60,7 +60,7 @@ impl SortKey {
 impl SortOrder {
     /// Reads the sort order of a request; `None` if it has none.
     pub(super) fn from_request(request: &Request) -> Result<Option<SortOrder>> {
-        let given = |name| request.query(name).filter(|text| !text.is_empty()).map(str::to_ascii_lowercase);
+        let given = |name| request.filled_query(name).map(str::to_ascii_lowercase);
         let (name, is_descending) = match (given("_sort"), given("_order").as_deref()) {
             (None, None) => return Ok(None),
             (None, Some(_)) => return Err(Refusal::bad_parameter("_order needs _sort")),

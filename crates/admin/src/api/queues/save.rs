@@ -2,14 +2,14 @@
 
 use std::collections::HashSet;
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::IntoResponse;
 use broker::queue_view::{QueueName, STEP_MESSAGES};
-use hyper::body::Frame;
+use futures_util::stream::poll_fn;
 use management::Admin;
 use management::queue_view::background;
 use management::queue_view::local::RawMessage;
@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::api::clients;
+use crate::rest::answer::TOTAL_HEADER;
 use crate::rest::{Answer, Code, Namespace, Refusal, Result};
 
 /// Limits the saves of a node. The tenants cannot take those of the platform.
@@ -65,15 +66,21 @@ pub async fn start(admin: &Arc<Admin>, queue: QueueName, format: MessageFormat) 
         let inflight = QueueName::Inflight(id.clone());
         readers.insert(0, ("inflight", QueueReader::open(admin, &format.namespace, inflight).await?));
     }
-    let total = readers.iter().map(|(_, reader)| reader.size().count).sum();
-    let ((chunks, body), admin) = (mpsc::channel(1), admin.clone());
+    let total: u64 = readers.iter().map(|(_, reader)| reader.size().count).sum();
+    let ((chunks, mut received), admin) = (mpsc::channel(1), admin.clone());
     platform::task::spawn(async move {
         if let Err(cause) = write(&admin, readers, session, &format, &chunks).await {
             tracing::warn!(%cause, "a queue was not saved completely");
         }
         drop(permit);
     });
-    Ok(Answer::Lines(total, Body::new(Lines(body))))
+    // The body ends well only with an explicit `None`. Any other end of its writer breaks the HTTP transfer.
+    let piece = |next: Option<Option<Bytes>>| next.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof)).transpose();
+    let body = Body::from_stream(poll_fn(move |cx| received.poll_recv(cx).map(piece)));
+    let headers = [(CONTENT_TYPE, "application/x-ndjson"), (CONTENT_DISPOSITION, "attachment")];
+    // Without the second header nginx would copy the stream to its disk.
+    let further = [(TOTAL_HEADER, &*total.to_string()), ("x-accel-buffering", "no")];
+    Ok(Answer::File((headers, further, body).into_response()))
 }
 
 /// Returns the creation time of the session with a stored client id.
@@ -155,19 +162,4 @@ async fn send(chunks: &mpsc::Sender<Option<Bytes>>, chunk: Option<Bytes>) -> io:
 
 fn failed(refusal: Refusal) -> io::Error {
     io::Error::other(refusal.message)
-}
-
-/// A body that ends well only with an explicit `None`. Any other end of its writer breaks the HTTP transfer.
-struct Lines(mpsc::Receiver<Option<Bytes>>);
-
-impl hyper::body::Body for Lines {
-    type Data = Bytes;
-    type Error = io::Error;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        self.0.poll_recv(cx).map(|next| match next {
-            Some(chunk) => chunk.map(|chunk| Ok(Frame::data(chunk))),
-            None => Some(Err(io::ErrorKind::UnexpectedEof.into())),
-        })
-    }
 }

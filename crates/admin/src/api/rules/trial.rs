@@ -11,7 +11,7 @@ use rules::SyntaxError;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Value, json};
 
-use crate::rest::schema::{AnswerSchema, envelope_schema};
+use crate::rest::schema::{AnswerSchema, envelope_schema, success};
 use crate::rest::{Answer, Code, Refusal, Request, Result};
 
 /// Tests a rule on the event in `ctx`. Event and result stay JSON text, because integers may have more than 64 bits.
@@ -51,7 +51,7 @@ impl<T: JsonSchema> AnswerSchema for AnswerOrTestResult<T> {
         let mut content = envelope_schema(
             json!({"data": data, "actions": schemas.subschema_for::<Vec<ActionPreview>>(), "warnings": schemas.subschema_for::<Vec<String>>(), "meta": {}}),
         );
-        content["application/json"]["schema"]["anyOf"][0]["required"] = json!(["code", "data"]);
+        success(&mut content)["required"] = json!(["code", "data"]);
         content
     }
 }

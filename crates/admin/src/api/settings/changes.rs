@@ -82,7 +82,7 @@ pub(super) async fn change(admin: &Admin, request: Request) -> Result<Answer> {
     };
     let edits = EditRequest { set: set.into_iter().map(text).collect::<Result<_>>()?, unset, remove };
     let edit = |mode| edit_settings(admin, edits.clone(), request.requester(), mode);
-    Answer::data(&guarded(admin, request.consent(), dry_run.into(), edit).await?)
+    Answer::data(&guarded(admin, request.consent, dry_run.into(), edit).await?)
 }
 
 pub(super) async fn undo(admin: &Admin, request: Request) -> Result<Answer> {
@@ -91,14 +91,14 @@ pub(super) async fn undo(admin: &Admin, request: Request) -> Result<Answer> {
         let checked = check_undo(&History::of_node(&admin.node), id.as_deref(), &admin.node.settings());
         id = Some(checked.map_err(refusal_from_faults)?);
     }
-    let undo = |mode| rollout::submit_change(admin, ChangeRequest::Undo(id.clone()), request.account.clone(), mode);
-    Answer::data(&guarded(admin, request.consent(), dry_run.into(), undo).await?)
+    let undo = |mode| rollout::submit_change(admin, ChangeRequest::Undo(id.clone()), request.caller.name.clone(), mode);
+    Answer::data(&guarded(admin, request.consent, dry_run.into(), undo).await?)
 }
 
 pub(super) async fn reload(admin: &Admin, request: Request) -> Result<Answer> {
     let ReloadBody { dry_run } = request.body()?;
     let reload = |mode| rollout::reload(admin, request.scope(), mode);
-    Answer::data(&guarded(admin, request.consent(), dry_run.into(), reload).await?)
+    Answer::data(&guarded(admin, request.consent, dry_run.into(), reload).await?)
 }
 
 pub(super) async fn history(admin: &Admin, _: Request) -> Result<Answer> {
@@ -117,5 +117,5 @@ pub(super) async fn history(admin: &Admin, _: Request) -> Result<Answer> {
         undoes,
         changes: edits.into_iter().map(value).collect(),
     };
-    Answer::data(&history.0.iter().rev().cloned().map(row).collect::<Vec<_>>())
+    Answer::items(history.0.iter().rev().cloned().map(row))
 }

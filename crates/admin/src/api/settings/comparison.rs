@@ -60,15 +60,9 @@ pub(super) async fn compare_nodes(admin: &Admin, request: Request) -> Result<Ans
     let prefix = request.query("prefix").unwrap_or_default();
     let members = Members::query_cluster(admin, Scope::Cluster).await;
     silent::record_missing_nodes([members.silent, members.away].concat());
-    let mut all: Vec<(String, ComparableSettings)> = Vec::new();
-    for (node, outcome) in
-        query::query_nodes_outcomes(admin, members.running, query::TIMEOUT, ListCompared(prefix.to_owned())).await
-    {
-        match outcome {
-            Some(Ok(rows)) => all.push((node, rows)),
-            _ => silent::record_missing_nodes([node]),
-        }
-    }
+    let mut all =
+        query::ask_nodes(admin, members.running.clone(), query::TIMEOUT, ListCompared(prefix.to_owned())).await;
+    silent::record_missing_nodes(members.running.into_iter().filter(|node| all.iter().all(|(name, _)| name != node)));
     all.sort_by_key(|(node, _)| *node != admin.node.name());
     let keys: BTreeSet<&String> = all.iter().flat_map(|(_, rows)| rows.keys()).collect();
     let settings = keys.into_iter().filter_map(|key| compare_setting(&all, key)).collect();

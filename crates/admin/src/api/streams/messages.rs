@@ -155,7 +155,7 @@ fn describe(cause: Failure) -> String {
 pub async fn remove_letters(admin: &Admin, resends: bool, request: Request) -> Result<Answer> {
     request.check_filters(&["id"])?;
     let (queue, only) = (find(admin, Kind::Queue, &request)?, request.query("id").map(LetterId::parse).transpose()?);
-    let removal = if resends { Removal::Resend } else { Removal::Delete(request.consent()) };
+    let removal = if resends { Removal::Resend } else { Removal::Delete(request.consent) };
     match letters::remove(&NodeLog(admin.node.clone()), &queue, only, removal).await? {
         0 if only.is_some() => Err(Refusal::not_found("no dead letter has this id")),
         count => Answer::data(&LetterCount { count }),

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Subscription;
-use crate::rest::{Code, Namespace, Refusal, Request, Result};
+use crate::rest::{Namespace, Refusal, Request, Result};
 
 /// Filter conditions for the list of subscriptions. A subscription must meet every condition that is set.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,12 +29,9 @@ impl SubscriptionFilter {
     /// Reads the filters of a request; `None` if it has none.
     pub(super) fn from_request(request: &Request) -> Result<Option<SubscriptionFilter>> {
         let text = |name: &str| request.query(name).map(str::to_owned);
-        let qos = request.query("qos").map(|qos| match qos {
-            "0" => Ok(0),
-            "1" => Ok(1),
-            "2" => Ok(2),
-            _ => Err(Refusal::new(Code::BadParameter, "bad_parameter", "qos is 0, 1 or 2")),
-        });
+        let level = |text| (0..=2).find(|qos: &u8| qos.to_string() == text);
+        let qos =
+            request.query("qos").map(|text| level(text).ok_or_else(|| Refusal::bad_parameter("qos is 0, 1 or 2")));
         let query = SubscriptionFilter {
             namespace: Namespace::PLATFORM,
             clientid: text("clientid"),
@@ -45,11 +42,6 @@ impl SubscriptionFilter {
             match_topic: text("_match_topic"),
         };
         Ok(Some(query).filter(|query| *query != SubscriptionFilter::default()))
-    }
-
-    /// True if the filter has `topic`. EMQ X 4.4 then reports the total count, although the list is filtered.
-    pub(super) fn is_by_topic(&self) -> bool {
-        self.topic.is_some()
     }
 
     /// True if the subscription fulfils all conditions.

@@ -59,7 +59,7 @@ fn cancel_on_interrupt(mut api: ApiClient, path: String) -> io::Result<oneshot::
     let mut terminations = runtime.block_on(async { signal(SignalKind::terminate()) })?;
     let mut hangups = runtime.block_on(async { ends_on_sighup().then(|| signal(SignalKind::hangup())).transpose() })?;
     let ((watch, mut ended), mut is_interrupted) = (oneshot::channel(), false);
-    api.set_change_timeout(CANCEL_TIMEOUT);
+    api.change_timeout = CANCEL_TIMEOUT;
     thread::Builder::new().spawn(move || {
         loop {
             let is_running = runtime.block_on(async {

@@ -21,17 +21,15 @@ pub(in crate::v5) async fn reply(admin: &Admin, source: &NamedSource) -> Result<
     let of_source = |answers: SourceAnswers| {
         let SourceAnswers { allowed, denied, no_match, failed, .. } = answers;
         let total = allowed + denied + no_match + failed;
-        with_rates(
-            &answers,
-            match source.purpose {
-                SourcePurpose::Login => {
-                    json!({"nomatch": no_match + failed, "total": total, "success": allowed, "failed": denied})
-                }
-                SourcePurpose::Acl => {
-                    json!({"ignore": failed, "nomatch": no_match, "total": total, "allow": allowed, "deny": denied})
-                }
-            },
-        )
+        let counters = match source.purpose {
+            SourcePurpose::Login => {
+                json!({"nomatch": no_match + failed, "total": total, "success": allowed, "failed": denied})
+            }
+            SourcePurpose::Acl => {
+                json!({"ignore": failed, "nomatch": no_match, "total": total, "allow": allowed, "deny": denied})
+            }
+        };
+        with_rates(&answers, counters)
     };
     let per_node = |field: &str, value: &dyn Fn(&Option<SourceStatus>) -> Value| -> Vec<Value> {
         nodes.iter().map(|(node, status)| json!({"node": node, field: value(status)})).collect()

@@ -51,10 +51,8 @@ fn view(overview: &Overview, parts: &[(Section, Item<'_>)]) -> Value {
             *node = without(node.take(), "status_reason");
         }
         let hidden = if own["status_reason"] == "" { " status_reason" } else { "" };
-        merge(
-            &mut bridge,
-            without(own, &format!("parameters connector created_at last_modified_at rules error{hidden}")),
-        );
+        let hidden = format!("parameters connector created_at last_modified_at rules error{hidden}");
+        merge(&mut bridge, without(own, &hidden));
     }
     bridge
 }

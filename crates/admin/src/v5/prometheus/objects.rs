@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::http::Method;
 use management::Admin;
-use management::access::accounts::now_secs;
 use observe::metrics::{Kind, Labels, Metric, Values, prometheus_text};
+use platform::Clock;
 use serde_json::{Value, json};
 
 use super::{Mode, add_to_group};
@@ -141,7 +141,7 @@ pub(super) async fn access_control(admin: &Arc<Admin>, request: Request) -> Resu
     let mut page = MetricsPage::default();
     page.add_family(admin, &request, &AUTHENTICATORS).await?;
     page.add_family(admin, &request, &ACL_SOURCES).await?;
-    let bans = admin.node.access_control().lists().bans(now_secs()).len();
+    let bans = admin.node.access_control().lists().bans(Clock::epoch_secs()).len();
     page.add("emqx_banned", "banned.count".to_owned(), Labels::new(), bans as f64);
     page.into_reply(&request, json!({"emqx_authn": [], "emqx_authz": []}))
 }

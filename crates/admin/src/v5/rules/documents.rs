@@ -32,13 +32,8 @@ impl Section {
         if self == Section::Actions {
             return tables.shared_actions.by_id.values().map(Item::Action).collect();
         }
-        tables
-            .resources
-            .by_id
-            .values()
-            .filter(|it| is_source(it) == (self == Section::Sources))
-            .map(Item::Resource)
-            .collect()
+        let resources = tables.resources.by_id.values();
+        resources.filter(|it| is_source(it) == (self == Section::Sources)).map(Item::Resource).collect()
     }
 
     pub fn find<'t>(self, tables: &'t Tables, name: &Name) -> Option<Item<'t>> {

@@ -2,10 +2,11 @@
 
 use auth::passwords::{self, PASSWORD_BYTES_MAX};
 use auth::{Account, AccountKind, Role};
+use platform::Clock;
 use serde_json::json;
 use tokio::sync::Mutex;
 
-use super::{Accounts, BOOTSTRAP_WITH_TENANT, REMOVED_KEYS, derived_id, former_key_mark, now_secs};
+use super::{Accounts, BOOTSTRAP_WITH_TENANT, REMOVED_KEYS, derived_id, former_key_mark};
 use crate::access::tenant_state::check_tenant;
 use crate::access::{first_password, records};
 use crate::refusal::run_blocking;
@@ -90,7 +91,7 @@ impl Accounts {
             description: String::new(),
             enabled: true,
             expires_at: None,
-            created_at: Some(now_secs()),
+            created_at: Some(Clock::epoch_secs()),
             tenant: None,
         };
         let known = known.or_else(|| change.secret.is_some().then(new));

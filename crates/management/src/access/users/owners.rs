@@ -41,7 +41,7 @@ impl UserStore {
 
     /// Refuses a new user that the account of a tenant may not add. `added` is the number of those before it that are not written yet.
     pub(super) fn check_addition(&self, node: &Node, name: &str, added: usize) -> Result<()> {
-        let Some(tenant) = self.namespace.tenant().filter(|_| self.is_tenant_account) else {
+        let Some(tenant) = self.namespace.tenant().filter(|_| self.namespace.is_by_tenant()) else {
             return Ok(());
         };
         let refuse = |why: String| Err(Refusal::bad_parameter(why));

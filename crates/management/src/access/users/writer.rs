@@ -140,7 +140,7 @@ impl UserStore {
             }
             None => user.scram = user.scram.filter(|_| change.scram != Some(false) || self.scram_rounds.is_some()),
             // All tenants share the threads that check passwords.
-            Some(Secret::Hash(hash)) if self.is_tenant_account && !passwords::is_fast(&hash) => {
+            Some(Secret::Hash(hash)) if self.namespace.is_by_tenant() && !passwords::is_fast(&hash) => {
                 return Err(Refusal::of_field("password_hash", "only the platform can import slow hashes"));
             }
             Some(Secret::Hash(hash)) => (user.hash, user.scram, user.created_at) = (hash, None, Clock::epoch().0),
@@ -247,7 +247,7 @@ impl UserStore {
         changes: Vec<UserChange>,
         policy: Policy,
     ) -> Result<Vec<Admitted>> {
-        let size = match (self.is_slow(), self.is_tenant_account) {
+        let size = match (self.is_slow(), self.namespace.is_by_tenant()) {
             (false, _) => BATCH,
             (true, false) => SLOW_BATCH,
             // The tenants take turns.
@@ -258,7 +258,7 @@ impl UserStore {
             let mut outcomes = self.admit_all(node, batch, policy);
             let is_admitted = |outcome: &Admitted| matches!(outcome, Ok(Some(_)));
             let admitted = batch.iter().zip(&outcomes).filter(|(_, it)| is_admitted(it)).map(|(it, _)| it.clone());
-            let turn = if self.is_tenant_account { Some(TENANT_HASHING.lock().await) } else { None };
+            let turn = if self.namespace.is_by_tenant() { Some(TENANT_HASHING.lock().await) } else { None };
             let hashed = self.hash(node, admitted.collect(), |_| true).await?;
             drop(turn);
             let written = self.commit(node, hashed, policy, Refused::Skip).await?;

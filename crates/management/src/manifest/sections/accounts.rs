@@ -2,8 +2,9 @@
 
 use auth::{Account, AccountKind, Role, passwords};
 use config::secrets::HIDDEN;
+use platform::Clock;
 
-use crate::access::accounts::{AccountChange, AccountSecret, now_secs};
+use crate::access::accounts::{AccountChange, AccountSecret};
 use crate::manifest::entries::{AccountEntry, ApiKeyEntry};
 use crate::manifest::owners::{EntryKey, Section};
 use crate::manifest::plan::{Plan, differing};
@@ -114,8 +115,9 @@ pub async fn plan(admin: &Admin, declared: Vec<Declared>, requester: &Requester,
             ])
         });
         if plan.compare(&key, fields) {
-            let stays =
-                account.role == Role::Administrator && account.tenant.is_none() && account.may_log_in(now_secs());
+            let stays = account.role == Role::Administrator
+                && account.tenant.is_none()
+                && account.may_log_in(Clock::epoch_secs());
             if is_caller(&key) && !stays {
                 plan.report.needs_yes.push(format!("{}, which makes this run, loses its rights", key.1));
             }

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use auth::{Ban, BanTarget, Kind, Lists};
 use node::Node;
+use platform::Clock;
 
 use super::split_tenant;
 use crate::Policy;
-use crate::access::bans::{self, NamedBan, now_secs};
+use crate::access::bans::{self, NamedBan};
 use crate::manifest::document::Entries;
 use crate::manifest::entries::BanEntry;
 use crate::manifest::owners::{EntryKey, Section};
@@ -60,7 +61,7 @@ pub fn plan(node: &Node, entries: &Entries<BanEntry>, plan: &mut Plan) -> Writes
     for_each(entries, plan, |key, mut named, plan| {
         let (known, ban) = (bans::find(node, named.kind, &named.who), &mut named.ban);
         let fields = match &known {
-            None if ban.is_active(now_secs()) => None,
+            None if ban.is_active(Clock::epoch_secs()) => None,
             // A ban that has ended may stay in the files.
             None => {
                 plan.warn(format!("the ban of {} has ended, and bans nobody", key.title()));
@@ -113,5 +114,5 @@ pub fn dump(node: &Node) -> Vec<BanEntry> {
             reason: ban.reason.clone(),
         }
     };
-    node.access_control().lists().bans(now_secs()).into_iter().map(entry).collect()
+    node.access_control().lists().bans(Clock::epoch_secs()).into_iter().map(entry).collect()
 }
