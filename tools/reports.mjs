@@ -14,7 +14,9 @@ const SOURCES = `
   management/src/access/login_keys auth/src/login_key management/src/access/people sso/src/
   management/src/draining/options management/src/settings/ management/src/auth_sources auth/src/acl_file auth/src/authentication
   auth/src/authorization auth/src/back_end/ auth/src/explain auth/src/lists/bans.rs auth/src/lists/table
-  auth/src/lists/user_file auth/src/methods/http.rs auth/src/methods/jwt/key_set auth/src/named auth/src/sources
+  auth/src/lists/user_file auth/src/methods.rs auth/src/methods/answers auth/src/methods/http.rs auth/src/methods/http/named
+  auth/src/methods/http/plugin auth/src/methods/jwt.rs auth/src/methods/jwt/key_set auth/src/methods/ldap auth/src/methods/mongo
+  auth/src/methods/redis auth/src/methods/sql.rs auth/src/named auth/src/sources
   model/src/drops config/src/cluster_values config/src/difference config/src/pattern config/src/problem
   config/src/value.rs connectors/src/ integration/src/delivery/alarms integration/src/exhook net/src/dial net/src/grpc
   net/src/http/ net/src/listen net/src/tls/certificates net/src/tls/error net/src/tls/pem node/src/acl_file node/src/alarms.rs

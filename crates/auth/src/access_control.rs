@@ -17,7 +17,6 @@ use crate::back_end::thread::{BackEndThread, OpenBackEnd};
 use crate::hook::AccessHook;
 use crate::lists::{Latch, Lists};
 use crate::login_key::LoginKey;
-use crate::method::Method;
 use crate::named::OpenSource;
 use crate::sources::Sources;
 use crate::verified::VerifiedPasswords;
@@ -128,7 +127,7 @@ impl AccessControl {
         {
             Some(known) => Ok(known.clone()),
             None => OpenSource::open(source, &self.lists, &self.verified, |back_end| {
-                Ok(self.back_end_thread()?.open_named(back_end))
+                Ok(self.back_end_thread()?.open(back_end, None))
             }),
         };
         settings.back_ends.named.iter().map(open).collect()

@@ -1,19 +1,20 @@
 //! Decides whether a client may connect.
 
-use std::sync::{Arc, Weak};
-use std::time::Instant;
+pub(crate) mod chain;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::sync::Arc;
 
 use config::{AnonymousPolicy, Zone};
 use model::access::{Grant, Verdict};
 use platform::Clock;
 
-use crate::access_control::AccessControl;
 use crate::explain::{self, DecisionSource, DecisionTrace};
 use crate::lists::Latch;
-use crate::method::{Answer, CheckOutcome, CheckWork, Comparison, Denial, LoginRequest, Method};
-use crate::methods::built_in::refusal;
+use crate::method::{Answer, Denial, LoginRequest};
 use crate::sources::Sources;
-use crate::worker_pool::{LoginAttempt, LoginCheckJob};
+use chain::{SlowAnswer, SlowCheck};
 
 const HAS_PASSWORD: &str = "It has a password here, and gets in if it sends the right one.";
 
@@ -21,60 +22,11 @@ const HAS_PASSWORD: &str = "It has a password here, and gets in if it sends the 
 pub enum Decision {
     Allow(Option<Arc<Grant>>),
     Deny(Denial),
-    /// The check takes time: pass it to [`AccessControl::start_check`].
+    /// The check takes time: pass it to [`crate::AccessControl::start_check`].
     Later(SlowCheck),
 }
 
-/// A check that has to run outside the shard threads.
-pub struct SlowCheck {
-    /// The generation (version) of the auth sources that `index` refers to.
-    generation: u32,
-    /// The position of the check's authentication method in the zone's order of methods.
-    index: usize,
-    work: CheckWork,
-    comparison: Comparison,
-    /// Name of the external back end that is queried; `None` for a local password comparison.
-    pub(crate) asked: Option<&'static str>,
-    /// The result if no further method knows the client.
-    fallback: Answer,
-}
-
-/// Answer of a [`SlowCheck`], for the next call of [`Sources::decide`].
-#[derive(Debug)]
-pub struct SlowAnswer {
-    generation: u32,
-    /// Whether the answer comes from an external back end, instead of a comparison with built-in password hashes.
-    is_asked: bool,
-    index: usize,
-    answer: Answer,
-    fallback: Answer,
-    /// Counts and logs a wrong password if the connection ends before this answer is used.
-    attempt: Option<Box<LoginAttempt>>,
-}
-
 impl SlowCheck {
-    /// Runs a comparison of passwords on this thread. `None` if it only delays a refusal.
-    pub(crate) fn run_here(self, sources: &Sources) -> Option<SlowAnswer> {
-        let SlowCheck { generation, index, work, asked, fallback, .. } = self;
-        let (reply, answer) = std::sync::mpsc::channel();
-        if index < sources.methods.len() {
-            work(Box::new(move |answer| drop(reply.send(answer))));
-        }
-        Some(SlowAnswer {
-            generation,
-            is_asked: asked.is_some(),
-            index,
-            answer: answer.try_recv().ok()?,
-            fallback,
-            attempt: None,
-        })
-    }
-
-    /// Returns whether the check queries an external back end, which has its own time limits.
-    pub fn queries_back_end(&self) -> bool {
-        self.asked.is_some()
-    }
-
     fn into_decision(self, trail: &mut DecisionTrace<'_>) -> Decision {
         let text = || match self.asked {
             Some(name) => format!("{name} is asked, and lets it in if its password is right."),
@@ -82,28 +34,6 @@ impl SlowCheck {
         };
         trail.record_step(DecisionSource::User, Some(Verdict::Allow), text);
         Decision::Later(self)
-    }
-}
-
-impl AccessControl {
-    /// Starts a slow check. `done` gets the answer on another thread, unless `is_wanted` has been
-    /// dropped by then. Returns `false`, and never calls `done`, if too many checks wait already.
-    pub fn start_check(
-        &self,
-        check: SlowCheck,
-        attempt: LoginAttempt,
-        is_wanted: Weak<()>,
-        done: impl FnOnce(SlowAnswer) + Send + 'static,
-    ) -> bool {
-        let SlowCheck { generation, index, work, asked, fallback, comparison } = check;
-        let is_asked = asked.is_some();
-        let send = move |answer, attempt| done(SlowAnswer { generation, is_asked, index, answer, fallback, attempt });
-        if is_asked {
-            work(Box::new(|answer| send(answer, None)));
-            return true;
-        }
-        let callback = Box::new(|answer, attempt| send(answer, Some(Box::new(attempt))));
-        self.workers.submit(LoginCheckJob { attempt, queued: Instant::now(), is_wanted, comparison, work, callback })
     }
 }
 
@@ -164,18 +94,18 @@ impl Sources {
         trail.record_step(DecisionSource::Ban, None, || {
             (if zone.enable_ban { "No ban applies." } else { "enable_ban is off in this zone." }).into()
         });
-        if !zone.user_group.is_empty() && is_known_by_scram(request) {
+        let is_certified = request.certificate_username.or(request.certificate_client_id).is_some();
+        let is_known_by_scram = request.is_known && request.gateway.is_none() && !is_certified;
+        if !zone.user_group.is_empty() && is_known_by_scram {
             let text = || "SCRAM knows only the default group, not user_group.".into();
             trail.record_step(DecisionSource::Zone, Some(Verdict::Deny), text);
             return Decision::Deny(Denial::NotAuthorized);
         }
         let has_named = !self.named.is_empty() && self.named_methods_for(request.listener, zone).next().is_some();
         // A gateway must not admit its anonymous clients and its default user past the named sources.
-        let is_vouched_by_gateway =
-            request.gateway.is_some() && request.certificate_username.or(request.certificate_client_id).is_none();
+        let is_vouched_by_gateway = request.gateway.is_some() && !is_certified;
         if request.is_known && !(has_named && is_vouched_by_gateway) {
             trail.record_step(DecisionSource::User, Some(Verdict::Allow), || "It has proved who it is.".into());
-            let is_certified = request.certificate_username.or(request.certificate_client_id).is_some();
             let grant = if is_certified && !zone.bypass_auth_plugins { self.mark_external(None) } else { None };
             return self.allow_known(grant, request);
         }
@@ -248,7 +178,7 @@ impl Sources {
                 if self.asks_back_end(zone) {
                     self.refuse_bad_credentials(request, zone)
                 } else {
-                    self.refuse_later(request)
+                    Decision::Later(self.delayed_refusal(request))
                 }
             }
         }
@@ -308,359 +238,16 @@ impl Sources {
     }
 
     fn asks_back_end(&self, zone: &Zone) -> bool {
-        self.methods_for(zone).any(|method| method.is_back_end())
+        self.methods_for(zone).any(|method| method.is_back_end)
     }
 
     /// Refuses an unknown name or a wrong password in a zone with back ends, with the reason code that most back ends use in
     /// EMQ X 4.4. If there are built-in users too, the refusal takes as long as a wrong built-in password.
     fn refuse_bad_credentials(&self, request: &LoginRequest<'_>, zone: &Zone) -> Decision {
-        let has_users = self.methods_for(zone).any(|method| !method.is_back_end()) && self.lists.read().has_users();
+        let has_users = self.methods_for(zone).any(|method| !method.is_back_end) && self.lists.read().has_users();
         if has_users && request.password.is_some() && zone.allow_anonymous != AnonymousPolicy::Allow {
-            return self.refuse_later(request);
+            return Decision::Later(self.delayed_refusal(request));
         }
         Decision::Deny(Denial::NotAuthorized)
-    }
-
-    /// Refuses by way of the workers, so that the refusal takes as long as that of a real check.
-    fn refuse_later(&self, request: &LoginRequest<'_>) -> Decision {
-        let (generation, index, comparison) = (self.generation, self.methods.len(), Comparison::without_hash(request));
-        Decision::Later(SlowCheck {
-            generation,
-            index,
-            work: refusal(),
-            comparison,
-            asked: None,
-            fallback: Answer::Unknown,
-        })
-    }
-
-    /// Tries the authentication methods in order until one knows the client. A slow method interrupts the search with `Err`;
-    /// the search resumes with the next method once its answer is in `earlier`. If no method knows the client, a failed
-    /// method decides.
-    fn ask_methods(
-        &self,
-        request: &LoginRequest<'_>,
-        zone: &Zone,
-        earlier: Option<SlowAnswer>,
-        trail: &DecisionTrace<'_>,
-    ) -> Result<Answer, SlowCheck> {
-        let (next, mut fallback) = match earlier {
-            None => (0, Answer::Unknown),
-            Some(SlowAnswer { answer: Answer::Allow(grant), is_asked: true, .. }) => {
-                return Ok(Answer::Allow(self.mark_external(grant)));
-            }
-            Some(SlowAnswer { answer: answer @ (Answer::Allow(_) | Answer::Deny(_)), .. }) => {
-                return Ok(answer);
-            }
-            Some(SlowAnswer { answer: Answer::FailedClosed(_), .. }) => return Ok(Answer::Deny(Denial::NotAuthorized)),
-            Some(SlowAnswer { index, answer, fallback, .. }) => (index + 1, self.next_fallback(fallback, answer)),
-        };
-        let methods = self.named_methods_for(request.listener, zone).chain(self.methods_for(zone));
-        for (index, method) in methods.enumerate().skip(next) {
-            let mut check = match trail.is_for_real_client() {
-                true => method.check(request, zone),
-                false => method.check_without_password(request, zone),
-            };
-            if let Some(usage) = self.login_usage.get(method.name()).filter(|_| trail.is_for_real_client()) {
-                check = usage.instrument_check(check);
-            }
-            let (work, comparison, asked) = match check {
-                CheckOutcome::Done(Answer::Allow(grant)) if method.is_back_end() => {
-                    return Ok(Answer::Allow(self.mark_external(grant)));
-                }
-                CheckOutcome::Done(answer @ (Answer::Allow(_) | Answer::Deny(_) | Answer::FailedClosed(_))) => {
-                    return Ok(answer);
-                }
-                CheckOutcome::Done(answer) => {
-                    fallback = self.next_fallback(fallback, answer);
-                    continue;
-                }
-                CheckOutcome::Slow(work, comparison) => (work, comparison, None),
-                CheckOutcome::Asked(work) => (work, Comparison::default(), Some(method.name())),
-            };
-            return Err(SlowCheck { generation: self.generation, index, work, comparison, asked, fallback });
-        }
-        Ok(fallback)
-    }
-
-    /// Returns the result to use if no later method knows the client. A failure takes precedence over a provisional answer,
-    /// because the failed method might have refused the client.
-    fn next_fallback(&self, fallback: Answer, answer: Answer) -> Answer {
-        match answer {
-            Answer::Failed(_) if self.refuses_on_error => answer,
-            Answer::Provisional(_) if fallback == Answer::Unknown => answer,
-            _ => fallback,
-        }
-    }
-
-    /// Returns the named sources that are asked about the clients of a listener, in their order.
-    pub(crate) fn named_methods_for<'a>(
-        &'a self,
-        listener: &'a str,
-        zone: &'a Zone,
-    ) -> impl Iterator<Item = &'a dyn Method> {
-        let has_own = self.named.iter().any(|it| it.config.is_of_one_listener() && it.config.listener == listener);
-        let protocol = listener.split(':').next().unwrap_or_default();
-        let follows_mqtt = self.auth_gateways.iter().any(|it| it == protocol)
-            && self.named.iter().all(|it| it.config.listener != protocol);
-        let protocol = if follows_mqtt { "mqtt" } else { protocol };
-        let covers = move |scope: &str| match has_own {
-            true => scope == listener,
-            false => zone.auth_sources.is_empty() && (scope.is_empty() || scope == protocol),
-        };
-        self.methods.iter().filter(move |method| method.listener().is_some_and(covers)).map(|method| &**method)
-    }
-
-    /// Returns the names of the named sources that are asked about the clients of a listener, in their order.
-    pub fn named_logins_for(&self, listener: &str, zone: &Zone) -> Vec<String> {
-        self.named_methods_for(listener, zone).map(|method| method.name().to_owned()).collect()
-    }
-
-    /// Returns the methods of plugins that are asked about the clients of a zone, in their order.
-    pub(crate) fn methods_for<'a>(&'a self, zone: &'a Zone) -> impl Iterator<Item = &'a dyn Method> {
-        let of_name = |name: &String| self.methods.iter().find(|method| method.name() == name);
-        let named = zone.auth_sources.iter().filter_map(of_name);
-        let all = self.methods.iter().filter(|method| zone.auth_sources.is_empty() && method.listener().is_none());
-        named.chain(all).map(|method| &**method)
-    }
-}
-
-fn is_known_by_scram(request: &LoginRequest<'_>) -> bool {
-    let has_certified_name = request.certificate_username.or(request.certificate_client_id).is_some();
-    request.is_known && request.gateway.is_none() && !has_certified_name
-}
-
-#[cfg(test)]
-pub(crate) mod tests {
-    use std::sync::{Arc, mpsc};
-    use std::time::Duration;
-
-    use super::*;
-
-    type FixedAnswer = fn() -> CheckOutcome;
-
-    /// A method with a fixed answer.
-    struct Fixed(FixedAnswer);
-
-    impl Method for Fixed {
-        fn name(&self) -> &'static str {
-            "fixed"
-        }
-
-        fn check(&self, _: &LoginRequest<'_>, _: &Zone) -> CheckOutcome {
-            (self.0)()
-        }
-    }
-
-    fn access(answers: &[FixedAnswer]) -> Sources {
-        let method = |answer: &FixedAnswer| -> Arc<dyn Method> { Arc::new(Fixed(*answer)) };
-        Sources { methods: answers.iter().map(method).collect(), refuses_on_error: true, ..Sources::default() }
-    }
-
-    pub fn request(password: Option<&[u8]>) -> LoginRequest<'_> {
-        LoginRequest {
-            client_id: "c",
-            username: Some("u"),
-            password,
-            peer: ([127, 0, 0, 1], 1).into(),
-            is_local: true,
-            listener: "mqtt:tcp:external",
-            listener_port: 1883,
-            cert_pem: None,
-            zone: "",
-            placeholders: config::PlaceholderRules::default(),
-            attributes: model::access::Attributes::NONE,
-            gateway: None,
-            common_name: None,
-            subject: None,
-            mountpoint: None,
-            is_known: false,
-            needs_is_verified: false,
-            certificate_username: None,
-            certificate_client_id: None,
-            tenant_field: None,
-        }
-    }
-
-    fn zone(allow_anonymous: AnonymousPolicy) -> Zone {
-        Zone { allow_anonymous, ..Zone::default() }
-    }
-
-    /// Decides with all slow checks done. Returns their number too.
-    fn decide(sources: &Sources, request: &LoginRequest<'_>, zone: &Zone) -> (Result<(), Denial>, usize) {
-        let access = AccessControl::new(Sources::default());
-        let (mut earlier, mut slow) = (None, 0);
-        loop {
-            match sources.decide(request, zone, earlier) {
-                Decision::Allow(_) => return (Ok(()), slow),
-                Decision::Deny(reason) => return (Err(reason), slow),
-                Decision::Later(check) => {
-                    let (connection, (sender, answer)) = (Arc::new(()), mpsc::channel());
-                    let done = move |answer| sender.send(answer).expect("the test waits");
-                    let attempt = LoginAttempt::new(request.peer, request.client_id, request.username);
-                    assert!(access.start_check(check, attempt, Arc::downgrade(&connection), done));
-                    earlier = Some(answer.recv_timeout(Duration::from_secs(30)).expect("an answer"));
-                    slow += 1;
-                }
-            }
-        }
-    }
-
-    fn unknown() -> CheckOutcome {
-        CheckOutcome::Done(Answer::Unknown)
-    }
-
-    fn unknown_later() -> CheckOutcome {
-        CheckOutcome::Slow(Box::new(|callback| callback(Answer::Unknown)), Comparison::default())
-    }
-
-    fn allow() -> CheckOutcome {
-        CheckOutcome::Done(Answer::Allow(None))
-    }
-
-    fn allow_later() -> CheckOutcome {
-        CheckOutcome::Slow(
-            Box::new(|callback| drop(std::thread::spawn(|| callback(Answer::Allow(None))))),
-            Comparison::default(),
-        )
-    }
-
-    fn failed() -> CheckOutcome {
-        CheckOutcome::Asked(Box::new(|callback| callback(Answer::Failed("down".into()))))
-    }
-
-    fn deny() -> CheckOutcome {
-        CheckOutcome::Done(Answer::Deny(Denial::BadUserNameOrPassword))
-    }
-
-    #[test]
-    fn the_first_method_that_knows_the_client_decides() {
-        let rows: [(&[FixedAnswer], Result<(), Denial>, usize); 5] = [
-            (&[unknown, allow, deny], Ok(()), 0),
-            (&[unknown, deny, allow], Err(Denial::BadUserNameOrPassword), 0),
-            (&[unknown_later, unknown, allow_later, deny], Ok(()), 2),
-            (&[unknown_later, deny, allow], Err(Denial::BadUserNameOrPassword), 1),
-            (&[allow_later, deny], Ok(()), 1),
-        ];
-        for (number, (methods, decision, slow)) in rows.into_iter().enumerate() {
-            let request = request(Some(b"x"));
-            assert_eq!(
-                decide(&access(methods), &request, &zone(AnonymousPolicy::Deny)),
-                (decision, slow),
-                "row {number}"
-            );
-        }
-    }
-
-    #[test]
-    fn a_provisional_answer_counts_unless_a_later_method_decides_or_fails() {
-        let yes: FixedAnswer = || CheckOutcome::Done(Answer::Provisional(true));
-        let no: FixedAnswer = || CheckOutcome::Done(Answer::Provisional(false));
-        let rows: [([FixedAnswer; 2], bool); 6] = [
-            ([yes, unknown_later], true),
-            ([no, unknown_later], false),
-            ([no, allow], true),
-            ([yes, deny], false),
-            ([yes, failed], false),
-            ([failed, yes], false),
-        ];
-        for (number, (methods, enters)) in rows.into_iter().enumerate() {
-            for zone in [AnonymousPolicy::Allow, AnonymousPolicy::Deny].map(zone) {
-                assert_eq!(decide(&access(&methods), &request(Some(b"x")), &zone).0.is_ok(), enters, "row {number}");
-            }
-        }
-    }
-
-    #[test]
-    fn a_refusal_counts_as_unsent_until_its_connection_has_used_it() {
-        let deny_later = || {
-            let deny = |callback: crate::method::Callback| callback(Answer::Deny(Denial::BadUserNameOrPassword));
-            CheckOutcome::Slow(Box::new(deny), Comparison::default())
-        };
-        let (sources, request, zone) = (access(&[deny_later]), request(Some(b"x")), zone(AnonymousPolicy::Deny));
-        for is_used in [true, false] {
-            let control = AccessControl::new(Sources::default());
-            let Decision::Later(check) = sources.decide(&request, &zone, None) else { panic!("the check is slow") };
-            let (connection, (sender, answers)) = (Arc::new(()), mpsc::channel());
-            let (attempt, done) = (LoginAttempt::new(request.peer, "c", None), move |it| _ = sender.send(it));
-            assert!(control.start_check(check, attempt, Arc::downgrade(&connection), done));
-            let answer = answers.recv_timeout(Duration::from_secs(30)).expect("an answer");
-            if is_used {
-                assert!(matches!(sources.decide(&request, &zone, Some(answer)), Decision::Deny(_)));
-            } else {
-                drop(answer);
-            }
-            assert_eq!(control.unsent_refusals(), u64::from(!is_used));
-        }
-    }
-
-    #[test]
-    fn an_answer_of_replaced_sources_does_not_count() {
-        let earlier = SlowAnswer {
-            generation: 0,
-            is_asked: true,
-            index: 0,
-            answer: Answer::Allow(None),
-            fallback: Answer::Unknown,
-            attempt: None,
-        };
-        let replaced = Sources { generation: 1, ..access(&[deny]) };
-        let decision = replaced.decide(&request(Some(b"x")), &zone(AnonymousPolicy::Deny), Some(earlier));
-        assert!(matches!(decision, Decision::Deny(_)));
-    }
-
-    #[test]
-    fn unknown_clients_connect_only_where_anonymous_clients_may() {
-        let none_knows = access(&[unknown, unknown_later]);
-        for password in [None, Some(b"x".as_slice())] {
-            assert_eq!(decide(&none_knows, &request(password), &zone(AnonymousPolicy::Allow)), (Ok(()), 1));
-        }
-        let refused = (Err(Denial::BadUserNameOrPassword), 2);
-        assert_eq!(
-            decide(&none_knows, &request(Some(b"x")), &zone(AnonymousPolicy::Deny)),
-            refused,
-            "the refusal is delayed"
-        );
-    }
-
-    #[test]
-    fn a_zone_may_admit_anonymous_clients_and_refuse_unknown_names() {
-        let zone = Zone { uniform_login_refusal: true, ..zone(AnonymousPolicy::WithoutUsername) };
-        for (username, expected) in [(None, Ok(())), (Some(""), Ok(())), (Some("u"), Err(Denial::NotAuthorized))] {
-            for password in [None, Some(b"x".as_slice())] {
-                let request = LoginRequest { username, ..request(password) };
-                assert_eq!(decide(&access(&[unknown]), &request, &zone).0, expected, "{username:?}");
-            }
-        }
-    }
-
-    #[test]
-    fn scram_admits_no_user_of_the_default_group_to_the_zone_of_another_group() {
-        let known = LoginRequest { is_known: true, ..request(None) };
-        let enters = |zone: Zone| decide(&access(&[allow]), &known, &zone).0.is_ok();
-        assert!(enters(Zone::default()));
-        assert!(!enters(Zone { user_group: "plant".into(), ..Zone::default() }));
-    }
-
-    #[test]
-    fn a_method_that_fails_refuses_clients_that_no_other_knows() {
-        let unavailable = (Err(Denial::ServerUnavailable), 1);
-        for anonymous in [AnonymousPolicy::Allow, AnonymousPolicy::Deny] {
-            let request = request(Some(b"x"));
-            assert_eq!(decide(&access(&[failed, unknown]), &request, &zone(anonymous)), unavailable);
-            assert_eq!(decide(&access(&[failed, allow]), &request, &zone(anonymous)), (Ok(()), 1));
-            let mut ignoring = access(&[failed, unknown_later]);
-            ignoring.refuses_on_error = false;
-            let admitted = decide(&ignoring, &request, &zone(anonymous)).0.is_ok();
-            assert_eq!(admitted, anonymous == AnonymousPolicy::Allow);
-        }
-    }
-
-    #[test]
-    fn without_a_password_the_reason_does_not_tell_whether_the_user_exists() {
-        let refused = (Err(Denial::NotAuthorized), 0);
-        for method in [unknown, deny] {
-            assert_eq!(decide(&access(&[method]), &request(None), &zone(AnonymousPolicy::Deny)), refused);
-        }
     }
 }

@@ -13,7 +13,6 @@ use crate::back_end::ClientProfile;
 use crate::back_end::thread::OpenBackEnd;
 use crate::explain::{self, DecisionSource, DecisionStep, DecisionTrace};
 use crate::hook::{AccessHook, HookAnswer, HookRequest, Permission};
-use crate::method::Method;
 use crate::sources::{AclSource, Sources};
 use crate::usage::Outcome;
 
@@ -153,7 +152,7 @@ impl AccessControl {
                     }
                 }
                 Err(fault) => {
-                    let is_final = back_end.is_final(&fault);
+                    let is_final = back_end.limiter.is_final(&fault);
                     let verdict = (sources.refuses_on_error || is_final).then_some(Verdict::Deny);
                     trail.record_step(DecisionSource::BackEnd(name), verdict, || {
                         format!("{name} has failed: {}.", fault.reason())
@@ -302,9 +301,10 @@ mod tests {
     use crate::Authorizer;
     use crate::authentication::tests::request;
     use crate::back_end::limiter::BackEndLimiter;
+    use crate::back_end::question::Question;
     use crate::back_end::thread::BackEndThread;
-    use crate::back_end::{BackEnd, BackEndFuture, LoginAnswer};
-    use crate::method::{CheckOutcome, LoginRequest};
+    use crate::back_end::{BackEnd, BackEndFuture, Explained, LoginAnswer, Outline, rule};
+    use crate::method::{CheckOutcome, LoginRequest, Method};
 
     /// ACL entries by topic; a topic that is missing is a fault.
     struct Table {
@@ -313,35 +313,23 @@ mod tests {
     }
 
     impl BackEnd for Table {
-        fn name(&self) -> &'static str {
-            "table"
+        fn outline(&self) -> Outline {
+            Outline { name: "table", time_limit: Duration::ZERO, pool_size: None, has_acl: true, is_named: false }
         }
 
-        fn time_limit(&self) -> Duration {
-            Duration::ZERO
-        }
-
-        fn login<'a>(&'a self, _: &'a ClientProfile, _: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
+        fn ask_login<'a>(&'a self, _: Question<'a>) -> BackEndFuture<'a, Explained<LoginAnswer>> {
             Box::pin(async {
                 self.asked.fetch_add(1, Ordering::Relaxed);
                 tokio::task::yield_now().await;
-                Ok(LoginAnswer::Unknown)
+                Ok((LoginAnswer::Unknown, "".into()))
             })
         }
 
-        fn has_acl(&self) -> bool {
-            true
-        }
-
-        fn authorize<'a>(
-            &'a self,
-            _: &'a ClientProfile,
-            _: Operation,
-            topic: &'a str,
-        ) -> BackEndFuture<'a, Option<Verdict>> {
+        fn ask_acl<'a>(&'a self, question: Question<'a>) -> BackEndFuture<'a, Explained<Option<Verdict>>> {
             Box::pin(async move {
                 self.asked.fetch_add(1, Ordering::Relaxed);
-                self.verdicts.get(topic).copied().ok_or_else(|| Fault::NoAnswer("no such row".into()))
+                let verdict = self.verdicts.get(question.acl.expect("a topic").1);
+                Ok((*verdict.ok_or_else(|| Fault::NoAnswer("no such row".into()))?, "".into()))
             })
         }
     }
@@ -396,27 +384,16 @@ mod tests {
     struct Listed(Rules);
 
     impl BackEnd for Listed {
-        fn name(&self) -> &'static str {
-            "table"
+        fn outline(&self) -> Outline {
+            Outline { name: "table", time_limit: Duration::ZERO, pool_size: None, has_acl: true, is_named: false }
         }
 
-        fn time_limit(&self) -> Duration {
-            Duration::ZERO
+        fn ask_login<'a>(&'a self, _: Question<'a>) -> BackEndFuture<'a, Explained<LoginAnswer>> {
+            Box::pin(async { Ok((LoginAnswer::Unknown, "".into())) })
         }
 
-        fn login<'a>(&'a self, _: &'a ClientProfile, _: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
-            Box::pin(async { Ok(LoginAnswer::Unknown) })
-        }
-
-        fn authorize<'a>(
-            &'a self,
-            client: &'a ClientProfile,
-            operation: Operation,
-            topic: &'a str,
-        ) -> BackEndFuture<'a, Option<Verdict>> {
-            Box::pin(async move {
-                Ok(self.0.first_match(&client.as_subject(), operation, topic).map(|(_, rule)| rule.verdict))
-            })
+        fn ask_acl<'a>(&'a self, question: Question<'a>) -> BackEndFuture<'a, Explained<Option<Verdict>>> {
+            Box::pin(async move { Ok((rule::first_verdict(&self.0, question), "".into())) })
         }
     }
 

@@ -1,28 +1,32 @@
 //! Back ends: external systems, such as a database, that authenticate clients and authorize their operations.
 
 mod batching;
+pub(crate) mod dialect;
+mod directory_hash;
 mod error_streak;
 mod fair_queue;
 pub(crate) mod limiter;
 pub(crate) mod password_hash;
 pub(crate) mod placeholders;
+pub(crate) mod question;
 pub(crate) mod reloading;
 pub(crate) mod rule;
 pub(crate) mod shipped_acl;
-pub(crate) mod superuser;
 pub(crate) mod tenant_fields;
 pub(crate) mod thread;
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::PlaceholderRules;
-use connectors::{Fault, TimeLimits};
+use config::{PlaceholderRules, SourceConnection, SourceDatabase};
+use connectors::{Fault, Server, TimeLimits};
 use model::access::{AclSubject, Attributes, Denials, Grant, Operation, Verdict};
 
 use crate::method::{Answer, Denial};
+use question::Question;
 
 /// The client data that back ends receive. Names are exactly as the client sent them: they are passed as parameters, never
 /// spliced into a query, path, filter or command.
@@ -82,6 +86,11 @@ impl ClientProfile {
         }
     }
 
+    /// Returns a client without names, for a request that is the same for all.
+    pub(crate) fn nobody() -> ClientProfile {
+        ClientProfile::new(String::new(), None, ([0; 4], 0).into())
+    }
+
     /// Returns the client in the form that ACL rules match against.
     pub fn as_subject(&self) -> AclSubject<'_> {
         AclSubject {
@@ -125,19 +134,27 @@ impl From<LoginAnswer> for Answer {
 /// The future of a request to a back end.
 pub type BackEndFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, Fault>> + Send + 'a>>;
 
+/// An answer, and its cause in words for the test of a named source. The cause has no secret, and is empty for a plugin.
+pub type Explained<T> = (T, Cow<'static, str>);
+
+/// The facts about a back end that follow from its settings.
+#[derive(Clone, Copy)]
+pub struct Outline {
+    /// The name in `auth_order`, such as `mysql`, or the key of a named source.
+    pub name: &'static str,
+    /// The time that the settings allow for a request. Its future is not dropped earlier, so that the back end's own timeouts
+    /// fire first and close unresponsive connections.
+    pub time_limit: Duration,
+    /// The number of requests that its connections carry at once, if that has a limit.
+    pub pool_size: Option<usize>,
+    pub has_acl: bool,
+    /// An unusable answer of a named source refuses the client even with `auth.on_error = ignore`, as it may be a denial.
+    pub is_named: bool,
+}
+
 /// An external authentication or ACL system. Its futures run concurrently on the back-end thread and are dropped on timeout.
 pub trait BackEnd: Send + Sync {
-    /// The name in `auth_order`, such as `mysql`.
-    fn name(&self) -> &'static str;
-
-    /// Returns the time that the back end's settings allow for a request. The future is not dropped earlier, so that the
-    /// back end's own timeouts fire first and close unresponsive connections.
-    fn time_limit(&self) -> Duration;
-
-    /// Returns the number of requests that its connections carry at once, if that has a limit.
-    fn pool_size(&self) -> Option<usize> {
-        None
-    }
+    fn outline(&self) -> Outline;
 
     /// Returns the address of the first server of a list while another one is in use.
     fn bypassed_server(&self) -> Option<String> {
@@ -145,37 +162,65 @@ pub trait BackEnd: Send + Sync {
     }
 
     /// Returns whether a client may connect.
-    fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer>;
+    fn ask_login<'a>(&'a self, question: Question<'a>) -> BackEndFuture<'a, Explained<LoginAnswer>>;
 
-    /// Returns the answer of [`BackEnd::login`] if it needs no external system and costs no more than handling a CONNECT.
-    /// This runs on a shard thread.
+    /// Returns the answer to a login if it needs no external system and costs no more than handling a CONNECT. This runs on a
+    /// shard thread.
     fn try_login_inline(&self, _client: &ClientProfile, _password: Option<&[u8]>) -> Option<LoginAnswer> {
         None
     }
 
-    /// Returns whether the back end is queried for ACL decisions.
-    fn has_acl(&self) -> bool {
-        false
-    }
-
-    /// Returns false if [`BackEnd::authorize`] answers for this client without a request to the server.
+    /// Returns false if [`BackEnd::ask_acl`] passes this client on without a request to the server.
     fn looks_up_acl_of(&self, _client: &ClientProfile) -> bool {
         true
     }
 
     /// Returns whether a client may publish to a topic or subscribe a filter; `None`: the next source is asked.
-    fn authorize<'a>(
-        &'a self,
-        _client: &'a ClientProfile,
-        _operation: Operation,
-        _topic: &'a str,
-    ) -> BackEndFuture<'a, Option<Verdict>> {
-        Box::pin(async { Ok(None) })
+    fn ask_acl<'a>(&'a self, _question: Question<'a>) -> BackEndFuture<'a, Explained<Option<Verdict>>> {
+        Box::pin(async { Ok((None, "it has no ACL rules".into())) })
     }
 }
+
+impl dyn BackEnd + '_ {
+    pub fn name(&self) -> &'static str {
+        self.outline().name
+    }
+
+    pub fn has_acl(&self) -> bool {
+        self.outline().has_acl
+    }
+
+    /// [`BackEnd::ask_login`] without the cause.
+    pub async fn login(&self, client: &ClientProfile, password: Option<&[u8]>) -> Result<LoginAnswer, Fault> {
+        Ok(self.ask_login(Question::of_login(client, password)).await?.0)
+    }
+
+    /// [`BackEnd::ask_acl`] without the cause.
+    pub async fn authorize(
+        &self,
+        client: &ClientProfile,
+        operation: Operation,
+        topic: &str,
+    ) -> Result<Option<Verdict>, Fault> {
+        Ok(self.ask_acl(Question::of_acl(client, operation, topic)).await?.0)
+    }
+}
+
+/// A back end, or the reason why its settings cannot be used.
+pub(crate) type Opened = Result<Arc<dyn BackEnd>, String>;
 
 /// Returns the time limit for a back-end request: one connect and two queries, because a login also runs the superuser
 /// query, and a lost query is retried.
 pub(crate) fn request_time_limit(limits: TimeLimits) -> Duration {
     limits.answer.saturating_mul(2).saturating_add(limits.connect)
+}
+
+pub(crate) fn time_limits(connection: &SourceConnection) -> TimeLimits {
+    TimeLimits { connect: connection.connect_timeout, answer: connection.timeout }
+}
+
+/// Returns the servers of a named source.
+pub(crate) fn servers_of(database: &SourceDatabase) -> Result<Vec<Server>, String> {
+    let tls = database.has_tls.then_some(&database.connection.tls);
+    Server::for_addresses(&database.addresses, tls, time_limits(&database.connection))
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::{AnonymousPolicy, HOOK_SOURCE, Zone};
+use config::{AnonymousPolicy, Zone};
 use model::access::Operation;
 
 use crate::back_end::ClientProfile;
@@ -55,14 +55,6 @@ pub enum HookAnswer {
 pub(crate) struct HookMethod(pub Arc<dyn AccessHook>);
 
 impl Method for HookMethod {
-    fn name(&self) -> &'static str {
-        HOOK_SOURCE
-    }
-
-    fn is_back_end(&self) -> bool {
-        true
-    }
-
     fn check(&self, login: &LoginRequest<'_>, zone: &Zone) -> CheckOutcome {
         let request = HookRequest {
             client: login.profile(),

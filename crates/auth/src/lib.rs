@@ -15,6 +15,7 @@ pub mod expression;
 mod hook;
 mod lists;
 mod login_key;
+mod login_source;
 mod membership;
 mod method;
 mod methods;
@@ -37,7 +38,8 @@ pub use access_control::{
 };
 pub use accounts::{ACCOUNT, Account, AccountKind, Role};
 pub use acl_file::read as read_rules;
-pub use authentication::{Decision, SlowAnswer, SlowCheck};
+pub use authentication::Decision;
+pub use authentication::chain::{SlowAnswer, SlowCheck};
 pub use authorization::AclRequest;
 pub use back_end::limiter::BackEndMetrics;
 pub use back_end::shipped_acl::FailingDefaultAcl;

@@ -48,7 +48,33 @@ pub struct LoginRequest<'a> {
     pub tenant_field: Option<&'a str>,
 }
 
-impl LoginRequest<'_> {
+impl<'a> LoginRequest<'a> {
+    /// Returns the request of a remote client that has only these names, and no password.
+    pub fn new(client_id: &'a str, username: Option<&'a str>, peer: SocketAddr) -> LoginRequest<'a> {
+        LoginRequest {
+            client_id,
+            username,
+            password: None,
+            peer,
+            is_local: false,
+            listener: "",
+            listener_port: 0,
+            gateway: None,
+            common_name: None,
+            subject: None,
+            cert_pem: None,
+            zone: "",
+            placeholders: PlaceholderRules::default(),
+            attributes: Attributes::NONE,
+            mountpoint: None,
+            is_known: false,
+            needs_is_verified: false,
+            certificate_username: None,
+            certificate_client_id: None,
+            tenant_field: None,
+        }
+    }
+
     /// Returns the client data that back ends receive.
     pub fn profile(&self) -> ClientProfile {
         let LoginRequest { zone, attributes, common_name, placeholders, .. } = *self;
@@ -131,19 +157,6 @@ pub enum Answer {
 
 /// A login method, such as the built-in users.
 pub trait Method: Send + Sync {
-    /// The name in `auth_order`.
-    fn name(&self) -> &'static str;
-
-    /// For a named source, returns its setting `listener`.
-    fn listener(&self) -> Option<&str> {
-        None
-    }
-
-    /// Returns whether the method queries an external system.
-    fn is_back_end(&self) -> bool {
-        false
-    }
-
     /// Checks a client. This runs on a shard thread and must not block.
     fn check(&self, request: &LoginRequest<'_>, zone: &Zone) -> CheckOutcome;
 

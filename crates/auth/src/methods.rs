@@ -1,25 +1,29 @@
-//! The authentication and ACL methods. To add one, write a file that implements [`BackEnd`] and add a row in `open`. Its
-//! settings need a file and a row in `config/src/settings/back_ends/`.
+//! The authentication and ACL methods. Each kind of server has one file, with its adapter and its two dialects.
 
+mod answers;
 pub(crate) mod built_in;
-pub(crate) mod http;
-pub(crate) mod jwt;
-pub(crate) mod ldap;
+mod http;
+mod jwt;
+mod ldap;
 #[cfg(feature = "mongo")]
-pub(crate) mod mongo;
-pub(crate) mod redis;
+mod mongo;
+mod redis;
 mod sql;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
-use config::{BackEndSettings, BackEndSource, Settings};
+use config::{BackEndSettings, BackEndSource, NamedSource, Settings, SourceConnection, SourcePurpose, SourceSettings};
 use connectors::mysql::Mysql;
 use connectors::pgsql::Postgresql;
 
-use crate::back_end::BackEnd;
-use crate::back_end::reloading::ReloadingBackEnd;
+use crate::back_end::{BackEnd, Opened, Outline, reloading, request_time_limit, time_limits};
 
-/// Opens the enabled back ends, in the order of `data/loaded_plugins`. Each connects on its first request.
+#[cfg(not(feature = "mongo"))]
+const NO_MONGO: &str = "this build has no driver for MongoDB; that of `make release` has";
+
+/// Opens the back ends of the enabled plugins, in the order of `data/loaded_plugins`. Each connects on its first request.
 ///
 /// # Errors
 /// A text for the operator: the settings of a back end are incomplete or contradict each other.
@@ -27,31 +31,52 @@ pub fn open_back_ends(settings: &Settings) -> Result<Vec<Arc<dyn BackEnd>>, Stri
     settings.back_ends.all.iter().map(open_back_end).collect()
 }
 
-/// Opens one back end.
+/// Opens the back end of one plugin.
 ///
 /// # Errors
 /// As for [`open_back_ends`].
 pub fn open_back_end(source: &BackEndSource) -> Result<Arc<dyn BackEnd>, String> {
-    if source.files.is_empty() {
-        return open(source);
-    }
-    Ok(Arc::new(ReloadingBackEnd::new(source.clone())?))
+    let own = source.clone();
+    reloading::open(&source.files, move || open_plugin(&own))
 }
 
-/// Opens a back end with the current contents of the files that its settings name.
-pub(crate) fn open(source: &BackEndSource) -> Result<Arc<dyn BackEnd>, String> {
-    Ok(match &source.settings().map_err(|problems| problems.to_string())? {
-        BackEndSettings::Http(settings) => Arc::new(http::WebService::new(settings)?),
-        BackEndSettings::Jwt(settings) => Arc::new(jwt::JwtVerifier::new(settings)?),
-        BackEndSettings::Ldap(settings) => Arc::new(ldap::Ldap::new(settings)?),
+/// Opens a plugin with the current contents of the files that its settings name.
+pub(crate) fn open_plugin(source: &BackEndSource) -> Opened {
+    match &source.settings().map_err(|problems| problems.to_string())? {
+        BackEndSettings::Http(settings) => http::plugin::open(settings),
+        BackEndSettings::Jwt(settings) => jwt::plugin(settings),
+        BackEndSettings::Ldap(settings) => ldap::plugin(settings),
         #[cfg(not(feature = "mongo"))]
-        BackEndSettings::Mongo(_) => {
-            return Err("this build has no driver for MongoDB; that of `make release` has".into());
-        }
+        BackEndSettings::Mongo(_) => Err(NO_MONGO.into()),
         #[cfg(feature = "mongo")]
-        BackEndSettings::Mongo(settings) => Arc::new(mongo::Mongo::new(settings)?),
-        BackEndSettings::Mysql(settings) => Arc::new(sql::Sql::<Mysql>::new(settings)?),
-        BackEndSettings::Pgsql(settings) => Arc::new(sql::Sql::<Postgresql>::new(settings)?),
-        BackEndSettings::Redis(settings) => Arc::new(redis::Redis::new(settings)?),
-    })
+        BackEndSettings::Mongo(settings) => mongo::plugin(settings),
+        BackEndSettings::Mysql(settings) => sql::plugin::<Mysql>(settings, sql::MYSQL),
+        BackEndSettings::Pgsql(settings) => sql::plugin::<Postgresql>(settings, sql::PGSQL),
+        BackEndSettings::Redis(settings) => redis::plugin(settings),
+    }
+}
+
+/// Like [`open_plugin`], for a named source with a server or with keys.
+pub(crate) fn open_named(source: &NamedSource, name: &'static str) -> Opened {
+    let outline = |connection: &SourceConnection| Outline {
+        name,
+        time_limit: request_time_limit(time_limits(connection)),
+        pool_size: Some(connection.pool_size),
+        has_acl: source.purpose == SourcePurpose::Acl,
+        is_named: true,
+    };
+    let opened = match &source.settings().map_err(|problems| problems.to_string())? {
+        SourceSettings::Http(it) => http::named::open(it, outline(&it.connection)),
+        SourceSettings::Jwt(it) => jwt::named(it, outline(&it.connection)),
+        SourceSettings::Ldap(it) => ldap::named(it, outline(&it.database.connection)),
+        #[cfg(not(feature = "mongo"))]
+        SourceSettings::Mongo(_) => Err(NO_MONGO.into()),
+        #[cfg(feature = "mongo")]
+        SourceSettings::Mongo(it) => mongo::named(it, outline(&it.database.connection)),
+        SourceSettings::Mysql(it) => sql::named::<Mysql>(it, outline(&it.database.connection)),
+        SourceSettings::Pgsql(it) => sql::named::<Postgresql>(it, outline(&it.database.connection)),
+        SourceSettings::Redis(it) => redis::named(it, outline(&it.database.connection)),
+        SourceSettings::BuiltIn(_) | SourceSettings::File(_) => Err("it has no server".into()),
+    };
+    opened.map_err(|why| format!("{}: {why}", source.key()))
 }

@@ -1,38 +1,22 @@
-//! Named sources of authentication and ACL (ADR 0081). They use the drivers, limits and hashes of the plugins, but have
+//! Named sources of authentication and ACL (ADR 0081). They use the adapters, limits and hashes of the plugins, but have
 //! `${…}` placeholders, read columns by name, and each serve one purpose.
 
-mod answers;
-mod http;
-mod jwt;
-mod ldap;
 pub mod masking;
-#[cfg(feature = "mongo")]
-mod mongo;
-mod redis;
-mod remote;
-mod sql;
 pub(crate) mod trial;
-mod values;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
-use config::{FileSource, NamedSource, Settings, SourcePurpose, SourceSettings, SourceType, Zone};
-use connectors::mysql::Mysql;
-use connectors::pgsql::Postgresql;
-use model::access::{Operation, Verdict};
+use config::{FileSource, NamedSource, Settings, SourcePurpose, SourceSettings};
 use parking_lot::{Mutex, RwLock};
 
-use self::remote::Remote;
-use self::values::Values;
 use crate::acl_file::{self, RuleFile};
-use crate::back_end::reloading::ReloadingBackEnd;
 use crate::back_end::thread::OpenBackEnd;
-use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer, request_time_limit};
+use crate::back_end::{BackEnd, reloading};
 use crate::lists::Lists;
-use crate::method::{Answer, CheckOutcome, Denial, LoginRequest, Method};
+use crate::login_source::LoginSource;
 use crate::methods::built_in::BuiltInUsers;
+use crate::methods::open_named;
 use crate::verified::VerifiedPasswords;
 
 /// Maximum number of different names that the sources of a process may have over time.
@@ -51,7 +35,7 @@ pub(crate) struct OpenSource {
 #[derive(Clone)]
 pub(crate) enum Engine {
     Off,
-    Users(Arc<dyn Method>),
+    Users(Arc<BuiltInUsers>),
     BuiltInRules,
     File { rules: Arc<RuleFile> },
     BackEnd(Arc<OpenBackEnd>),
@@ -77,32 +61,25 @@ impl OpenSource {
                 rules.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
                 Engine::File { rules: Arc::new(rules) }
             }
-            Some(settings) => {
-                let (own, pool_size) = (config.clone(), pool_size_of(&settings));
-                let open = move || -> Result<Arc<dyn BackEnd>, String> {
-                    Ok(Arc::new(RemoteBackEnd { name, purpose: own.purpose, remote: open_remote(&own)?, pool_size }))
-                };
-                let back_end = match source.files.is_empty() {
-                    true => open()?,
-                    false => Arc::new(ReloadingBackEnd::with_opener(source.files.clone(), Box::new(open))?),
-                };
-                Engine::BackEnd(wrap(back_end)?)
+            Some(_) => {
+                let own = config.clone();
+                Engine::BackEnd(wrap(reloading::open(&source.files, move || open_named(&own, name))?)?)
             }
         };
         let sends_certificate = source.fields().values().any(|text| text.contains("cert_pem}"));
         Ok(OpenSource { config, name, sends_certificate, engine })
     }
 
-    /// Returns the method of a source of authentication that is switched on.
-    pub fn method(&self) -> Option<Arc<dyn Method>> {
-        let method: Arc<dyn Method> = match &self.engine {
-            Engine::Users(users) => users.clone(),
+    /// Returns the place in the chain of a source of authentication that is switched on.
+    pub fn login_source(&self) -> Option<LoginSource> {
+        let source = match &self.engine {
+            Engine::Users(users) => LoginSource::users(self.name, users.clone()),
             Engine::BackEnd(open) if self.config.purpose == SourcePurpose::Login => {
-                crate::proof::of_named(open.clone(), &self.config)
+                LoginSource::back_end(self.name, open.clone(), crate::proof::of_named(&self.config))
             }
             _ => return None,
         };
-        Some(Arc::new(NamedMethod { name: self.name, config: self.config.clone(), method }))
+        Some(LoginSource { named: Some(self.config.clone()), ..source })
     }
 
     /// Returns the rules of a source of the type `file`, as it has read them.
@@ -122,7 +99,7 @@ pub fn check_named_sources(settings: &Settings) -> Result<Vec<String>, String> {
         match read_settings(source)? {
             SourceSettings::BuiltIn(users) => warnings.extend(crate::user_file::bootstrap_warnings(&users)),
             SourceSettings::File(file) => warnings.extend(read_rules(&file)?.warnings),
-            _ => drop(open_remote(source)?),
+            _ => drop(open_named(source, "")?),
         }
     }
     Ok(warnings)
@@ -137,36 +114,6 @@ fn read_rules(source: &FileSource) -> Result<RuleFile, String> {
         (Some(_), Some(_)) => Err("a source has either a file or rules".into()),
         (Some(file), None) => acl_file::read(file),
         (None, rules) => acl_file::parse(rules.as_deref().unwrap_or_default()).map_err(|lines| lines.join("\n")),
-    }
-}
-
-fn open_remote(source: &NamedSource) -> Result<Box<dyn Remote>, String> {
-    fn boxed(remote: impl Remote + 'static) -> Box<dyn Remote> {
-        Box::new(remote)
-    }
-    let opened = match &read_settings(source)? {
-        SourceSettings::Http(settings) => http::WebService::new(settings).map(boxed),
-        SourceSettings::Jwt(settings) => jwt::Verifier::new(settings).map(boxed),
-        SourceSettings::Ldap(settings) => ldap::Directory::new(settings).map(boxed),
-        #[cfg(feature = "mongo")]
-        SourceSettings::Mongo(settings) => mongo::Mongo::new(settings).map(boxed),
-        #[cfg(not(feature = "mongo"))]
-        SourceSettings::Mongo(_) => Err("this build has no driver for MongoDB; that of `make release` has".into()),
-        SourceSettings::Mysql(settings) => sql::Sql::<Mysql>::new(settings, source.purpose).map(boxed),
-        SourceSettings::Pgsql(settings) => sql::Sql::<Postgresql>::new(settings, source.purpose).map(boxed),
-        SourceSettings::Redis(settings) => redis::Redis::new(settings, source.purpose).map(boxed),
-        SourceSettings::BuiltIn(_) | SourceSettings::File(_) => Err("it has no server".into()),
-    };
-    opened.map_err(|why| format!("{}: {why}", source.key()))
-}
-
-fn pool_size_of(settings: &SourceSettings) -> Option<usize> {
-    match settings {
-        SourceSettings::Http(it) => Some(it.connection.pool_size),
-        SourceSettings::Ldap(it) if it.bind_as_user => Some(it.database.connection.pool_size),
-        SourceSettings::Mongo(it) => Some(it.database.connection.pool_size),
-        SourceSettings::Mysql(it) | SourceSettings::Pgsql(it) => Some(it.database.connection.pool_size),
-        _ => None,
     }
 }
 
@@ -187,92 +134,3 @@ fn intern(name: String) -> Result<&'static str, String> {
     Ok(name)
 }
 
-/// Returns whether a source of this type refuses a client without a password, whoever it is.
-fn needs_password(kind: SourceType) -> bool {
-    !matches!(kind, SourceType::Http | SourceType::Jwt | SourceType::Scram)
-}
-
-struct NamedMethod {
-    name: &'static str,
-    config: Arc<NamedSource>,
-    method: Arc<dyn Method>,
-}
-
-impl Method for NamedMethod {
-    fn name(&self) -> &'static str {
-        self.name
-    }
-
-    fn listener(&self) -> Option<&str> {
-        Some(&self.config.listener)
-    }
-
-    fn is_back_end(&self) -> bool {
-        self.method.is_back_end()
-    }
-
-    fn check(&self, request: &LoginRequest<'_>, zone: &Zone) -> CheckOutcome {
-        // A client that has passed the exchange does not come here.
-        if self.config.kind == SourceType::Scram {
-            return CheckOutcome::Done(Answer::Unknown);
-        }
-        // This comes before the circuit breaker, so that an outage does not hand such a client to the next source.
-        if request.password.is_none() && needs_password(self.config.kind) {
-            return CheckOutcome::Done(Answer::Deny(Denial::BadUserNameOrPassword));
-        }
-        self.method.check(request, zone)
-    }
-
-    fn check_without_password(&self, request: &LoginRequest<'_>, zone: &Zone) -> CheckOutcome {
-        if self.config.kind == SourceType::Scram {
-            return self.check(request, zone);
-        }
-        self.method.check_without_password(request, zone)
-    }
-}
-
-struct RemoteBackEnd {
-    name: &'static str,
-    purpose: SourcePurpose,
-    remote: Box<dyn Remote>,
-    pool_size: Option<usize>,
-}
-
-impl BackEnd for RemoteBackEnd {
-    fn name(&self) -> &'static str {
-        self.name
-    }
-
-    fn pool_size(&self) -> Option<usize> {
-        self.pool_size
-    }
-
-    fn bypassed_server(&self) -> Option<String> {
-        self.remote.bypassed_server()
-    }
-
-    fn time_limit(&self) -> Duration {
-        request_time_limit(self.remote.limits())
-    }
-
-    fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
-        Box::pin(async move { Ok(self.remote.login(Values::of_login(client, password)).await?.0) })
-    }
-
-    fn try_login_inline(&self, client: &ClientProfile, password: Option<&[u8]>) -> Option<LoginAnswer> {
-        self.remote.try_login_inline(Values::of_login(client, password))
-    }
-
-    fn has_acl(&self) -> bool {
-        self.purpose == SourcePurpose::Acl
-    }
-
-    fn authorize<'a>(
-        &'a self,
-        client: &'a ClientProfile,
-        operation: Operation,
-        topic: &'a str,
-    ) -> BackEndFuture<'a, Option<Verdict>> {
-        Box::pin(async move { Ok(self.remote.authorize(Values::of_acl(client, operation, topic)).await?.0) })
-    }
-}

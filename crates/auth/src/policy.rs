@@ -4,15 +4,15 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use config::{Listener, ReadCheck, Zone};
-use model::access::{AclSubject, Attributes, Operation, Verdict};
+use model::access::{AclSubject, Operation, Verdict};
 
 use crate::authentication::Decision;
 use crate::explain::DecisionTrace;
 use crate::lists::Kind;
-use crate::method::{Answer, CheckOutcome, LoginRequest, Method};
+use crate::login_source::LoginSource;
+use crate::method::{Answer, LoginRequest};
 use crate::sources::{AclSource, Sources};
 
 /// Topics that belong to no client. A rule for `#` matches only the first.
@@ -80,26 +80,16 @@ impl Sources {
             return false;
         }
         let request = LoginRequest {
-            client_id: Stranger::NAME,
-            username: stranger.username,
             password: stranger.password.map(str::as_bytes),
-            peer: SocketAddr::new(stranger.address, 1),
             is_local: stranger.address.is_loopback(),
             listener: &listener.full_name(),
             listener_port: listener.address.port(),
             gateway: listener.gateway,
-            common_name: None,
-            subject: None,
-            cert_pem: None,
             zone: &zone.name,
             placeholders: zone.placeholders,
-            attributes: Attributes::NONE,
             mountpoint: zone.mountpoint.as_deref(),
             is_known: stranger.is_vouched_for,
-            needs_is_verified: false,
-            certificate_username: None,
-            certificate_client_id: None,
-            tenant_field: None,
+            ..LoginRequest::new(Stranger::NAME, stranger.username, SocketAddr::new(stranger.address, 1))
         };
         let sources = self.with_assumed(if stranger.has_shared_login { Answer::Allow(None) } else { Answer::Unknown });
         let mut earlier = None;
@@ -119,8 +109,8 @@ impl Sources {
     fn with_assumed(&self, answer: Answer) -> Sources {
         let mut sources = self.clone();
         sources.login_usage.clear();
-        for method in sources.methods.iter_mut().filter(|method| method.is_back_end()) {
-            *method = Arc::new(AssumedBackEnd { real: method.clone(), answer: answer.clone() });
+        for source in sources.methods.iter_mut().filter(|source| source.is_back_end) {
+            source.assumed = Some(answer.clone());
         }
         sources
     }
@@ -128,16 +118,15 @@ impl Sources {
     /// Returns the sources of authentication of a listener, in their order.
     pub fn logins_of(&self, listener: &Listener) -> Vec<AskedSource> {
         let (name, zone) = (listener.full_name(), &*listener.zone);
-        let describe = |method: &dyn Method| {
-            let named = self.named.iter().find(|source| source.name == method.name());
-            let origin = match named.and_then(|source| source.config.built_in.as_ref()) {
-                _ if method.is_back_end() => SourceOrigin::Settings,
+        let describe = |source: &LoginSource| {
+            let origin = match source.named.as_ref().and_then(|named| named.built_in.as_ref()) {
+                _ if source.is_back_end => SourceOrigin::Settings,
                 Some(users) => SourceOrigin::Users { group: users.group.clone(), only: Some(Kind::of_users(users)) },
                 None => SourceOrigin::Users { group: zone.user_group.clone(), only: None },
             };
-            AskedSource { name: method.name(), origin, shadowed_by: None }
+            AskedSource { name: source.name, origin, shadowed_by: None }
         };
-        let methods = self.named_methods_for(&name, zone).chain(self.methods_for(zone));
+        let methods = self.chain_for(&name, zone);
         methods.filter(|_| !zone.bypass_auth_plugins).map(describe).collect()
     }
 
@@ -212,26 +201,3 @@ fn subject<'a>(stranger: Stranger<'a>, zone: &'a Zone) -> AclSubject<'a> {
     AclSubject::new(Stranger::NAME, stranger.username, SocketAddr::new(stranger.address, 1)).logged_in(zone, None)
 }
 
-/// Takes the place of a back end in the order of methods.
-struct AssumedBackEnd {
-    real: Arc<dyn Method>,
-    answer: Answer,
-}
-
-impl Method for AssumedBackEnd {
-    fn name(&self) -> &'static str {
-        self.real.name()
-    }
-
-    fn listener(&self) -> Option<&str> {
-        self.real.listener()
-    }
-
-    fn is_back_end(&self) -> bool {
-        true
-    }
-
-    fn check(&self, _: &LoginRequest<'_>, _: &Zone) -> CheckOutcome {
-        CheckOutcome::Done(self.answer.clone())
-    }
-}

@@ -10,34 +10,28 @@ use crate::back_end::ClientProfile;
 use crate::method::{Answer, CheckOutcome, LoginRequest, Method};
 
 /// A back end whose request for a login lacks the user name.
-struct WithoutUsername {
-    method: Arc<dyn Method>,
+#[derive(Clone, Copy)]
+pub(crate) struct WithoutUsername {
     has_client_id: bool,
 }
 
-/// Returns the method of a plugin, with answers that say which names they prove.
-pub(crate) fn of_plugin(method: Arc<dyn Method>, settings: &Settings) -> Arc<dyn Method> {
-    let prefix = format!("auth.{}.auth_", method.name());
+/// Returns `Some` if the request of a plugin lacks the user name.
+pub(crate) fn of_plugin(name: &str, settings: &Settings) -> Option<WithoutUsername> {
+    let prefix = format!("auth.{name}.auth_");
     // The parts without a line have their defaults. The list hides secrets, so it gives only the keys.
     let keys = settings.values.list_settings().into_iter().map(|it| it.key).filter(|key| key.starts_with(&prefix));
     let request = Vec::from_iter(keys.filter_map(|key| settings.effective_value(&key)));
     let has = |placeholder| request.iter().any(|text| text.contains(placeholder));
-    if request.is_empty() || has("%u") {
-        method
-    } else {
-        Arc::new(WithoutUsername { method, has_client_id: has("%c") })
-    }
+    (!request.is_empty() && !has("%u")).then(|| WithoutUsername { has_client_id: has("%c") })
 }
 
 /// Like [`of_plugin`], for a named source with a server. A request that a secret file holds counts as one with the user name.
-pub(crate) fn of_named(method: Arc<dyn Method>, source: &NamedSource) -> Arc<dyn Method> {
+pub(crate) fn of_named(source: &NamedSource) -> Option<WithoutUsername> {
     let mut request = source.fields();
     request.remove("password");
     let has = |placeholder| request.values().any(|text| text.contains(placeholder));
-    if source.kind == SourceType::Jwt || has("${username}") || has("file://") {
-        return method;
-    }
-    Arc::new(WithoutUsername { method, has_client_id: has("${clientid}") })
+    let has_username = source.kind == SourceType::Jwt || has("${username}") || has("file://");
+    (!has_username).then(|| WithoutUsername { has_client_id: has("${clientid}") })
 }
 
 /// Notes the names that a valid token proves: those in its usual claims, and those that a setting has compared with a claim.
@@ -57,16 +51,9 @@ pub(crate) struct ComparedNames {
     pub client_id: bool,
 }
 
-impl Method for WithoutUsername {
-    fn name(&self) -> &'static str {
-        self.method.name()
-    }
-
-    fn is_back_end(&self) -> bool {
-        true
-    }
-
-    fn check(&self, request: &LoginRequest<'_>, zone: &Zone) -> CheckOutcome {
+impl WithoutUsername {
+    /// Asks the back end, and notes in its answer which names that proves.
+    pub fn check(self, method: &dyn Method, request: &LoginRequest<'_>, zone: &Zone) -> CheckOutcome {
         let has_proved_client_id = self.has_client_id;
         let is_proved = |name: &&str| {
             request.certificate_username == Some(*name) || (has_proved_client_id && *name == request.client_id)
@@ -81,7 +68,7 @@ impl Method for WithoutUsername {
             }
             other => other,
         };
-        match self.method.check(&LoginRequest { username, ..*request }, zone) {
+        match method.check(&LoginRequest { username, ..*request }, zone) {
             CheckOutcome::Done(answer) => CheckOutcome::Done(mark(answer)),
             CheckOutcome::Asked(work) | CheckOutcome::Slow(work, _) => {
                 CheckOutcome::Asked(Box::new(move |done| work(Box::new(move |answer| done(mark(answer))))))
@@ -96,6 +83,7 @@ mod tests {
 
     use super::*;
     use crate::authentication::tests::request;
+    use crate::login_source::LoginSource;
 
     #[test]
     fn a_token_proves_the_names_in_its_claims() {
@@ -120,10 +108,6 @@ mod tests {
     struct Trusting;
 
     impl Method for Trusting {
-        fn name(&self) -> &'static str {
-            "http"
-        }
-
         fn check(&self, request: &LoginRequest<'_>, _: &Zone) -> CheckOutcome {
             let grant = Grant { is_superuser: request.username.is_some(), ..Grant::default() };
             CheckOutcome::Done(Answer::Allow(Some(Arc::new(grant))))
@@ -140,7 +124,8 @@ mod tests {
             std::fs::write(root.path().join("etc/plugins/emqx_auth_http.conf"), file).unwrap();
             let settings = config::load(root.path(), &config::Environment::default()).unwrap();
             let asked = LoginRequest { username: Some("boss"), ..request(None) };
-            let outcome = of_plugin(Arc::new(Trusting), &settings).check(&asked, &Zone::default());
+            let source = LoginSource::back_end("http", Arc::new(Trusting), of_plugin("http", &settings));
+            let outcome = source.check(&asked, &Zone::default(), true);
             let CheckOutcome::Done(Answer::Allow(Some(grant))) = outcome else { panic!("it is admitted") };
             assert_eq!(grant.is_superuser, gets_it, "{lines}");
         }
@@ -148,9 +133,9 @@ mod tests {
 
     #[test]
     fn a_back_end_that_looks_up_the_client_id_never_sees_another_name() {
-        let method = WithoutUsername { method: Arc::new(Trusting), has_client_id: true };
+        let source = LoginSource::back_end("http", Arc::new(Trusting), Some(WithoutUsername { has_client_id: true }));
         for (name, is_proved) in [("boss", false), ("c", true)] {
-            let outcome = method.check(&LoginRequest { username: Some(name), ..request(None) }, &Zone::default());
+            let outcome = source.check(&LoginRequest { username: Some(name), ..request(None) }, &Zone::default(), true);
             let CheckOutcome::Done(Answer::Allow(Some(grant))) = outcome else { panic!("it is admitted") };
             assert_eq!((grant.is_superuser, grant.has_unproved_username), (is_proved, !is_proved));
             assert!(grant.has_proved_client_id);

@@ -53,12 +53,11 @@ impl Sources {
 
     /// Returns the first source that knows the user, or else the first one; `None` if the listener has no such sources.
     fn look_up_scram(&self, request: ScramRequest<'_>, name: &str) -> Option<ScramLookup> {
-        let methods = self.named_methods_for(request.listener, request.zone).chain(self.methods_for(request.zone));
-        let answers = methods.filter_map(|method| {
-            let users = self.named.iter().find(|source| source.name == method.name())?.config.built_in.as_ref()?;
+        let answers = self.chain_for(request.listener, request.zone).filter_map(|source| {
+            let users = source.named.as_ref()?.built_in.as_ref()?;
             let scram = users.scram?;
             let user = self.scram_user(&users.group, name).filter(|_| Mechanism::of_source(scram) == request.mechanism);
-            Some(ScramLookup { source: method.name(), rounds: scram.rounds, user })
+            Some(ScramLookup { source: source.name, rounds: scram.rounds, user })
         });
         answers.min_by_key(|found| found.user.is_none())
     }

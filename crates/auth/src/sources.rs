@@ -15,7 +15,7 @@ use crate::back_end::thread::OpenBackEnd;
 use crate::explain::{self, DecisionSource, DecisionTrace};
 use crate::hook::{AccessHook, HookMethod};
 use crate::lists::Lists;
-use crate::method::Method;
+use crate::login_source::LoginSource;
 use crate::methods::built_in::BuiltInUsers;
 use crate::named::{Engine, OpenSource};
 use crate::usage::{ShardAnswers, SourceState, SourceStatus, SourceUsage};
@@ -54,7 +54,7 @@ pub struct Sources {
     pub(crate) tenant_attribute: Option<String>,
     /// True if a login by a back end, a token or a certificate must name a tenant or the platform.
     pub(crate) is_tenant_required: bool,
-    pub(crate) methods: Vec<Arc<dyn Method>>,
+    pub(crate) methods: Vec<LoginSource>,
     /// The ACL sources with their names in `acl_order`, in the order in which they are asked.
     pub(crate) acl_sources: Vec<(&'static str, AclSource)>,
     /// True if a back end or the hook is among the ACL sources.
@@ -93,10 +93,7 @@ impl AclSource {
 impl Sources {
     /// True if a back end or a hook server can admit clients, whose names the built-in users do not show.
     pub fn has_external_logins(&self) -> bool {
-        let is_built_in = |name: &str| {
-            name == "mnesia" || self.named.iter().any(|source| source.name == name && source.config.built_in.is_some())
-        };
-        self.methods.iter().any(|method| !is_built_in(method.name()))
+        self.methods.iter().any(|source| source.is_back_end)
     }
 
     /// Builds new sources from the settings, without the hook and unsorted: see [`Sources::into_next_generation`].
@@ -107,14 +104,19 @@ impl Sources {
         mut back_ends: Vec<Arc<OpenBackEnd>>,
         named: Vec<OpenSource>,
     ) -> Sources {
-        let (mut methods, mut acl_sources) = (Vec::<Arc<dyn Method>>::new(), Vec::new());
+        let (mut methods, mut acl_sources) = (Vec::new(), Vec::new());
         let has_built_in = settings.modules.plugins.is_on("emqx_auth_mnesia");
         if has_built_in {
-            methods.push(Arc::new(BuiltInUsers::new(self.lists.clone(), self.verified.clone())));
+            let users = BuiltInUsers::new(self.lists.clone(), self.verified.clone());
+            methods.push(LoginSource::users("mnesia", Arc::new(users)));
             acl_sources.push(("mnesia", AclSource::BuiltIn));
         }
         for (number, open) in back_ends.iter().enumerate() {
-            methods.push(crate::proof::of_plugin(open.clone(), settings));
+            methods.push(LoginSource::back_end(
+                open.name(),
+                open.clone(),
+                crate::proof::of_plugin(open.name(), settings),
+            ));
             if open.has_acl() {
                 acl_sources.push((open.name(), AclSource::BackEnd(number)));
             }
@@ -123,7 +125,7 @@ impl Sources {
             acl_sources.push(("file", AclSource::File));
         }
         for (number, source) in named.iter().enumerate() {
-            methods.extend(source.method());
+            methods.extend(source.login_source());
             let of_acl = match &source.engine {
                 Engine::BackEnd(open) => {
                     back_ends.push(open.clone());
@@ -160,10 +162,11 @@ impl Sources {
 
     /// Makes these sources the generation after `current`: adds the hook, and sorts them by `auth_order` and `acl_order`.
     pub(crate) fn into_next_generation(mut self, current: &Sources, hook: Option<Arc<dyn AccessHook>>) -> Sources {
-        self.methods.retain(|method| method.name() != HOOK_SOURCE);
+        self.methods.retain(|method| method.name != HOOK_SOURCE);
         self.acl_sources.retain(|(name, _)| *name != HOOK_SOURCE);
         if let Some(hook) = &hook {
-            self.methods.extend(hook.has_login().then(|| Arc::new(HookMethod(hook.clone())) as Arc<dyn Method>));
+            let method = Arc::new(HookMethod(hook.clone()));
+            self.methods.extend(hook.has_login().then(|| LoginSource::back_end(HOOK_SOURCE, method, None)));
             self.acl_sources.extend(hook.has_acl().then_some((HOOK_SOURCE, AclSource::Hook)));
         }
         // The sort is stable, so the named sources stay in their order, in front of the others.
@@ -171,11 +174,11 @@ impl Sources {
             let is_plugin = self.named.iter().all(|source| source.name != name);
             is_plugin.then(|| order.iter().position(|other| other == name).unwrap_or(usize::MAX))
         };
-        self.methods.sort_by_key(|method| index(&self.auth_order, method.name()));
+        self.methods.sort_by_key(|method| index(&self.auth_order, method.name));
         self.acl_sources.sort_by_key(|(name, _)| index(&self.acl_order, name));
         let has_remote_acl = self.acl_sources.iter().any(|(_, source)| source.is_remote());
         let kept = |usages: &UsageBySource, name: &'static str| (name, usages.get(name).cloned().unwrap_or_default());
-        self.login_usage = self.methods.iter().map(|method| kept(&current.login_usage, method.name())).collect();
+        self.login_usage = self.methods.iter().map(|method| kept(&current.login_usage, method.name)).collect();
         let is_named = |name: &str| self.named.iter().any(|source| source.name == name);
         let counted = self.acl_sources.iter().filter(|(name, source)| source.is_remote() || is_named(name));
         self.acl_usage = counted.map(|(name, _)| kept(&current.acl_usage, name)).collect();
@@ -185,7 +188,7 @@ impl Sources {
 
     /// Returns the status of each authentication method, in the order in which they are tried.
     pub fn login_status(&self) -> Vec<SourceStatus> {
-        self.methods.iter().map(|method| self.status(method.name(), &self.login_usage)).collect()
+        self.methods.iter().map(|method| self.status(method.name, &self.login_usage)).collect()
     }
 
     /// Returns the status of each ACL source, in the order in which they are consulted.

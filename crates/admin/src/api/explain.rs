@@ -351,27 +351,14 @@ fn effective_client_id(attempt: &ClientAttempt, zone: &Zone) -> String {
 fn explain_login(node: &Node, attempt: &ClientAttempt, zone: &Zone) -> ExplainedLogin {
     let mut listeners = node.listeners().all_with_status().map(|(listener, _)| listener);
     let listener = listeners.find(|listener| listener.zone.name == zone.name);
+    let client_id = effective_client_id(attempt, zone);
     let request = LoginRequest {
-        client_id: &effective_client_id(attempt, zone),
-        username: attempt.username.as_deref(),
-        password: None,
-        peer: address(attempt),
         is_local: address(attempt).ip().to_canonical().is_loopback(),
-        listener_port: 0,
-        gateway: None,
-        common_name: None,
-        subject: None,
         mountpoint: zone.mountpoint.as_deref(),
-        is_known: false,
-        needs_is_verified: false,
-        certificate_username: None,
-        certificate_client_id: None,
-        tenant_field: None,
         listener: listener.as_ref().map_or("", |listener| listener.id.as_str()),
         zone: &zone.name,
-        attributes: Attributes::NONE,
-        cert_pem: None,
         placeholders: zone.placeholders,
+        ..LoginRequest::new(&client_id, attempt.username.as_deref(), address(attempt))
     };
     node.access_control().explain_login(&request, zone)
 }

@@ -5,7 +5,6 @@
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
-use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
@@ -13,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::ClientProfile;
+use crate::worker_pool::network_of;
 
 /// Maximum number of requests of a client, of a user name on a host, of a host, and of all, that wait or are in flight.
 const REQUESTS_MAX: [usize; 4] = [64, 50_000, 55_000, 60_000];
@@ -38,7 +38,8 @@ impl FairQueue {
 
     /// Waits until a request of the client may be sent. Returns `None` if too many wait already.
     pub async fn acquire(&self, client: &ClientProfile) -> Option<Permit<'_>> {
-        let (hasher, host, name, id) = (&self.hasher, host_of(client), &client.username, &client.client_id);
+        let (hasher, host, name, id) =
+            (&self.hasher, network_of(client.peer.ip()), &client.username, &client.client_id);
         let keys = [hasher.hash_one((host, name, id)), hasher.hash_one((host, name)), hasher.hash_one(host), 0];
         let mut sizes = [self.connections; 4];
         // Many clients may have the empty id.
@@ -82,14 +83,6 @@ impl Drop for Permit<'_> {
         if all.is_empty() {
             all.shrink_to(1_024);
         }
-    }
-}
-
-/// Returns the address of a client. With IPv6 a host can choose the last 64 bits, so they do not count.
-pub(super) fn host_of(client: &ClientProfile) -> IpAddr {
-    match client.peer.ip().to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
-        address => address,
     }
 }
 

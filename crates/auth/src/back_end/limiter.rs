@@ -14,16 +14,17 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::error_streak::ErrorStreak;
-use super::fair_queue::{FairQueue, host_of};
+use super::fair_queue::FairQueue;
 use super::{BackEnd, ClientProfile, LoginAnswer};
 use crate::method::{Answer, Denial, UNDECIDED};
+use crate::worker_pool::network_of;
 
 /// Maximum number of concurrent requests of one kind (login or ACL). Further requests wait.
 const AT_A_TIME: usize = 512;
 /// The errors of requests that were never sent.
 const QUEUE_FULL: &str = "too many questions wait for it";
 const WAITED_TOO_LONG: &str = "it answers too slowly for so many questions";
-/// Minimum timeout of a request, including a slow hash, and of its wait in the queue. See [`BackEnd::time_limit`].
+/// Minimum timeout of a request, including a slow hash, and of its wait in the queue. See [`super::Outline::time_limit`].
 const ANSWER_LIMIT_MIN: Duration = Duration::from_secs(15);
 
 /// A back end wrapped with concurrency limits, timeouts and a circuit breaker.
@@ -76,7 +77,7 @@ pub struct BackEndMetrics {
 
 impl BackEndLimiter {
     pub fn new(back_end: Arc<dyn BackEnd>) -> BackEndLimiter {
-        let connections = back_end.pool_size().unwrap_or(AT_A_TIME).clamp(1, AT_A_TIME);
+        let connections = back_end.outline().pool_size.unwrap_or(AT_A_TIME).clamp(1, AT_A_TIME);
         BackEndLimiter {
             back_end,
             refuses_on_error: AtomicBool::new(true),
@@ -94,8 +95,13 @@ impl BackEndLimiter {
     }
 
     /// True if a request was never sent, and `auth.on_error = ignore` would pass it on.
-    pub fn would_skip_source(&self, fault: &Fault) -> bool {
+    fn would_skip_source(&self, fault: &Fault) -> bool {
         !self.refuses_on_error.load(Ordering::Relaxed) && [QUEUE_FULL, WAITED_TOO_LONG].contains(&fault.reason())
+    }
+
+    /// True if the failure of a request about the ACL is a denial even with `auth.on_error = ignore`.
+    pub fn is_final(&self, fault: &Fault) -> bool {
+        (self.back_end.outline().is_named && matches!(fault, Fault::BadAnswer(_))) || self.would_skip_source(fault)
     }
 
     /// See [`BackEnd::try_login_inline`]. Returns `None` after errors of the back end, because only a normal request can
@@ -111,9 +117,8 @@ impl BackEndLimiter {
     pub async fn login(&self, client: ClientProfile, password: Option<Vec<u8>>) -> Result<LoginAnswer, Fault> {
         let request = Arc::new((client.without_source_port(), password));
         let (client, password) = &*request;
-        let answer = self
-            .send_deduplicated(&self.logins, client, &request, || self.back_end.login(client, password.as_deref()))
-            .await;
+        let asking = self.back_end.login(client, password.as_deref());
+        let answer = self.send_deduplicated(&self.logins, client, &request, asking).await;
         let is_undecided = matches!(answer, Ok(LoginAnswer::Deny(Denial::ServerUnavailable | Denial::ServerBusy)));
         let undecided = is_undecided.then(|| Fault::BadAnswer(UNDECIDED.into()));
         self.login_errors.lock().record_outcome(client, answer.as_ref().err().or(undecided.as_ref()));
@@ -127,11 +132,8 @@ impl BackEndLimiter {
         topic: &str,
     ) -> Result<Option<Verdict>, Fault> {
         let request = Arc::new((client.clone().without_source_port(), operation, topic.to_owned()));
-        let answer = self
-            .send_deduplicated(&self.acl_requests, client, &request, || {
-                self.back_end.authorize(client, operation, topic)
-            })
-            .await;
+        let asking = self.back_end.authorize(client, operation, topic);
+        let answer = self.send_deduplicated(&self.acl_requests, client, &request, asking).await;
         self.acl_errors.lock().record_outcome(client, answer.as_ref().err());
         answer
     }
@@ -142,7 +144,7 @@ impl BackEndLimiter {
     }
 
     fn response_timeout(&self) -> Duration {
-        self.back_end.time_limit().max(ANSWER_LIMIT_MIN)
+        self.back_end.outline().time_limit.max(ANSWER_LIMIT_MIN)
     }
 
     pub fn metrics(&self) -> BackEndMetrics {
@@ -165,16 +167,13 @@ impl BackEndLimiter {
     }
 
     /// Sends a request, or waits for the answer to an identical request that is in flight.
-    async fn send_deduplicated<Request: Hash + Eq, T: Clone, Asking>(
+    async fn send_deduplicated<Request: Hash + Eq, T: Clone>(
         &self,
         Requests { queue, in_flight }: &Requests<Request, T>,
         client: &ClientProfile,
         request: &Arc<Request>,
-        ask: impl FnOnce() -> Asking,
-    ) -> Result<T, Fault>
-    where
-        Asking: Future<Output = Result<T, Fault>>,
-    {
+        asking: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<T, Fault> {
         let answer = {
             let mut in_flight = in_flight.lock();
             match in_flight.get_mut(request) {
@@ -192,22 +191,19 @@ impl BackEndLimiter {
         if let Some(answer) = answer {
             return answer.await.unwrap_or_else(|_| Err(Fault::NoAnswer("the question was dropped".into())));
         }
-        let answer = self.send_within_limits(queue, client, ask).await;
+        let answer = self.send_within_limits(queue, client, asking).await;
         for waiting in in_flight.lock().remove(request).unwrap_or_default() {
             let _ = waiting.send(answer.clone());
         }
         answer
     }
 
-    async fn send_within_limits<T, Asking>(
+    async fn send_within_limits<T>(
         &self,
         queue: &FairQueue,
         client: &ClientProfile,
-        ask: impl FnOnce() -> Asking,
-    ) -> Result<T, Fault>
-    where
-        Asking: Future<Output = Result<T, Fault>>,
-    {
+        asking: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<T, Fault> {
         let limit = self.response_timeout();
         let permit = tokio::time::timeout(limit, queue.acquire(client)).await.map_err(|_| WAITED_TOO_LONG);
         let _permit = permit.and_then(|it| it.ok_or(QUEUE_FULL)).map_err(|why| Fault::NoAnswer(why.into()))?;
@@ -215,7 +211,7 @@ impl BackEndLimiter {
             self.breaker.lock().admit()?;
         }
         let began = Instant::now();
-        let answer = match tokio::time::timeout(limit, ask()).await {
+        let answer = match tokio::time::timeout(limit, asking).await {
             Ok(answer) => answer,
             Err(_) => Err(Fault::NoAnswer(format!("no answer within {} s", limit.as_secs()))),
         };
@@ -235,7 +231,7 @@ impl BackEndLimiter {
             }
         }
         let was_down = breaker.is_down();
-        breaker.record_outcome(host_of(client), error);
+        breaker.record_outcome(network_of(client.peer.ip()), error);
         if was_down && !breaker.is_down() {
             tracing::info!(back_end = self.back_end.name(), "a back end for logins answers again");
             self.login_errors.lock().clear();
@@ -249,14 +245,13 @@ pub(super) struct BackEndLogin {
     pub limiter: Arc<BackEndLimiter>,
     pub client: ClientProfile,
     pub password: Option<Vec<u8>>,
-    pub refuses_bad_answers: bool,
 }
 
 impl BackEndLogin {
     pub async fn run(self) -> Answer {
         match self.limiter.login(self.client, self.password).await {
             Ok(answer) => answer.into(),
-            Err(Fault::BadAnswer(_)) if self.refuses_bad_answers => Answer::Deny(Denial::NotAuthorized),
+            Err(Fault::BadAnswer(_)) if self.limiter.back_end.outline().is_named => Answer::Deny(Denial::NotAuthorized),
             Err(fault) if self.limiter.would_skip_source(&fault) => Answer::Deny(Denial::ServerBusy),
             Err(fault) => Answer::Failed(fault.reason().to_owned()),
         }

@@ -4,30 +4,17 @@ use model::access::Verdict;
 use model::access::rules::filter_covers;
 
 use super::ClientProfile;
+use super::question::Question;
 
-/// Replaces `%u`, `%c`, `%C` and `%d` with the client's values. A placeholder without a value stays unchanged.
-pub(crate) fn fill(text: &str, client: &ClientProfile) -> String {
-    fill_with(text, |placeholder| placeholder_value(placeholder, client))
-}
-
-/// Returns the client's value for the letter of a placeholder.
-pub(crate) fn placeholder_value(placeholder: char, client: &ClientProfile) -> Option<&str> {
-    match placeholder {
-        'u' => client.username.as_deref(),
-        'c' => Some(&client.client_id),
-        'C' => client.common_name.as_deref(),
-        'd' => client.subject.as_deref(),
-        _ => None,
-    }
-}
-
-fn fill_with<'a>(text: &str, name: impl Fn(char) -> Option<&'a str>) -> String {
+/// Replaces the placeholders with these letters by the client's values. A placeholder without a value stays unchanged.
+pub(crate) fn fill(text: &str, letters: &str, client: &ClientProfile) -> String {
+    let question = Question::of_login(client, None);
     let mut parts = text.split('%');
     let mut filled = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let mut rest = part.chars();
-        match rest.next().and_then(&name) {
-            Some(name) => filled.extend([name, rest.as_str()]),
+        match rest.next().filter(|letter| letters.contains(*letter)).and_then(|it| question.value_of_letter(it)) {
+            Some(value) => filled.extend([&*value, rest.as_str()]),
             None => filled.extend(["%", part]),
         }
     }
@@ -37,23 +24,18 @@ fn fill_with<'a>(text: &str, name: impl Fn(char) -> Option<&'a str>) -> String {
 /// Returns whether the permitted `filter` covers a topic or a filter. Unlike in other rules, a placeholder may be part of a
 /// level, as in `dev-%c/#`. Such a filter allows nothing to a client whose name contains a wildcard or a `/`.
 pub(crate) fn filter_allows(filter: &str, topic: &str, client: &ClientProfile) -> bool {
-    let client = client.as_subject();
+    let who = client.as_subject();
     let is_subgroup =
         |level: &str| (level.contains("%u") || level.contains("%c")) && !["%u", "%c", "%cida", "%cna"].contains(&level);
     if !filter.split('/').any(is_subgroup) {
-        return filter_covers(filter, topic, &client, Verdict::Allow);
+        return filter_covers(filter, topic, &who, Verdict::Allow);
     }
-    let names = |placeholder| match placeholder {
-        'u' => client.username,
-        'c' => Some(client.client_id),
-        _ => None,
-    };
-    if [names('u'), names('c')].into_iter().flatten().any(|name| name.contains(['/', '+', '#', '%'])) {
+    if who.username.into_iter().chain([who.client_id]).any(|name| name.contains(['/', '+', '#', '%'])) {
         return false;
     }
-    let level = |level: &str| if is_subgroup(level) { fill_with(level, names) } else { level.to_owned() };
+    let level = |level: &str| if is_subgroup(level) { fill(level, "uc", client) } else { level.to_owned() };
     let filled = filter.split('/').map(level).collect::<Vec<_>>().join("/");
-    filled.starts_with('$') == filter.starts_with('$') && filter_covers(&filled, topic, &client, Verdict::Allow)
+    filled.starts_with('$') == filter.starts_with('$') && filter_covers(&filled, topic, &who, Verdict::Allow)
 }
 
 #[cfg(test)]
@@ -68,8 +50,8 @@ mod tests {
     #[test]
     fn names_are_filled_in_once() {
         let client = client("%u", Some("ä b"));
-        assert_eq!(fill("%u:%c:%d:%C:%x:%", &client), "ä b:%u:CN=ü:%C:%x:%");
-        assert_eq!(fill("", &client), "");
+        assert_eq!(fill("%u:%c:%d:%C:%x:%", "ucCd", &client), "ä b:%u:CN=ü:%C:%x:%");
+        assert_eq!(fill("", "ucCd", &client), "");
     }
 
     #[test]

@@ -4,28 +4,28 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::BackEndSource;
-use model::access::{Operation, Verdict};
+use model::access::Verdict;
 use parking_lot::Mutex;
 use platform::file_versions::FileVersions;
 use tokio::time::Instant;
 
-use super::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer};
-use crate::methods;
+use super::question::Question;
+use super::{BackEnd, BackEndFuture, ClientProfile, Explained, LoginAnswer, Opened, Outline};
 
 /// Minimum time between two checks for changed files.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// Opens a back end with the present content of its files.
-pub(crate) type Opener = Box<dyn Fn() -> Result<Arc<dyn BackEnd>, String> + Send + Sync>;
+/// Opens a back end. `open` reads the present content of the files, and is called again when they change.
+pub(crate) fn open(files: &[PathBuf], open: impl Fn() -> Opened + Send + Sync + 'static) -> Opened {
+    if files.is_empty() { open() } else { Ok(Arc::new(ReloadingBackEnd::new(files, open)?)) }
+}
 
 /// A back end whose settings name files. It checks them for changes when it receives a request.
-pub(crate) struct ReloadingBackEnd {
-    name: &'static str,
-    /// A copy of the back end's time limit, because shards read it and must not wait for the lock.
-    time_limit: Duration,
+struct ReloadingBackEnd {
+    /// A copy, because shards read it and must not wait for the lock.
+    outline: Outline,
     files: Vec<PathBuf>,
-    reopen: Opener,
+    reopen: Box<dyn Fn() -> Opened + Send + Sync>,
     state: Mutex<OpenedBackEndState>,
 }
 
@@ -37,25 +37,11 @@ struct OpenedBackEndState {
 }
 
 impl ReloadingBackEnd {
-    /// # Errors
-    /// A text for the operator: the back end cannot be opened.
-    pub fn new(source: BackEndSource) -> Result<ReloadingBackEnd, String> {
-        ReloadingBackEnd::with_opener(source.files.clone(), Box::new(move || methods::open(&source)))
-    }
-
-    /// # Errors
-    /// As for [`ReloadingBackEnd::new`].
-    pub fn with_opener(files: Vec<PathBuf>, reopen: Opener) -> Result<ReloadingBackEnd, String> {
-        let (versions, looked_at) = (FileVersions::from_paths(&files), Instant::now());
-        let open = reopen()?;
-        let (name, time_limit) = (open.name(), open.time_limit());
-        Ok(ReloadingBackEnd {
-            name,
-            time_limit,
-            files,
-            reopen,
-            state: Mutex::new(OpenedBackEndState { open, versions, looked_at }),
-        })
+    fn new(files: &[PathBuf], reopen: impl Fn() -> Opened + Send + Sync + 'static) -> Result<ReloadingBackEnd, String> {
+        let (files, looked_at) = (files.to_vec(), Instant::now());
+        let (versions, open) = (FileVersions::from_paths(&files), reopen()?);
+        let (outline, state) = (open.outline(), Mutex::new(OpenedBackEndState { open, versions, looked_at }));
+        Ok(ReloadingBackEnd { outline, files, reopen: Box::new(reopen), state })
     }
 
     /// Returns the back end for the next request, reopened if its files changed. Requests in flight keep the old instance.
@@ -69,10 +55,10 @@ impl ReloadingBackEnd {
                 match (self.reopen)() {
                     Ok(open) => {
                         state.open = open;
-                        tracing::info!(back_end = self.name, "changed files of a back end count now");
+                        tracing::info!(back_end = self.outline.name, "changed files of a back end count now");
                     }
                     Err(error) => tracing::warn!(
-                        back_end = self.name,
+                        back_end = self.outline.name,
                         error,
                         "a changed file of a back end cannot be used, and the old one stays in use"
                     ),
@@ -84,25 +70,17 @@ impl ReloadingBackEnd {
 }
 
 impl BackEnd for ReloadingBackEnd {
-    fn name(&self) -> &'static str {
-        self.name
-    }
-
-    fn pool_size(&self) -> Option<usize> {
-        self.state.lock().open.pool_size()
+    fn outline(&self) -> Outline {
+        self.outline
     }
 
     fn bypassed_server(&self) -> Option<String> {
         self.state.lock().open.bypassed_server()
     }
 
-    fn time_limit(&self) -> Duration {
-        self.time_limit
-    }
-
-    fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
+    fn ask_login<'a>(&'a self, question: Question<'a>) -> BackEndFuture<'a, Explained<LoginAnswer>> {
         let open = self.current();
-        Box::pin(async move { open.login(client, password).await })
+        Box::pin(async move { open.ask_login(question).await })
     }
 
     /// Returns `None` when the files are due to be checked, because a shard must not block on I/O. The back-end thread then
@@ -116,18 +94,9 @@ impl BackEnd for ReloadingBackEnd {
         self.state.lock().open.looks_up_acl_of(client)
     }
 
-    fn has_acl(&self) -> bool {
-        self.state.lock().open.has_acl()
-    }
-
-    fn authorize<'a>(
-        &'a self,
-        client: &'a ClientProfile,
-        operation: Operation,
-        topic: &'a str,
-    ) -> BackEndFuture<'a, Option<Verdict>> {
+    fn ask_acl<'a>(&'a self, question: Question<'a>) -> BackEndFuture<'a, Explained<Option<Verdict>>> {
         let open = self.current();
-        Box::pin(async move { open.authorize(client, operation, topic).await })
+        Box::pin(async move { open.ask_acl(question).await })
     }
 }
 
@@ -164,7 +133,9 @@ mod tests {
         let settings = config::load(root.path(), &config::Environment::default()).expect("valid settings");
         let [source] = settings.back_ends.all.as_slice() else { panic!("one back end") };
         assert_eq!(source.files, ["key.pem", "secret"].map(|file| root.path().join(file)));
-        let back_end = ReloadingBackEnd::new(source.clone()).expect("it opens");
+        let own = source.clone();
+        let back_end =
+            ReloadingBackEnd::new(&source.files, move || crate::methods::open_plugin(&own)).expect("it opens");
         assert!(!is_another(&back_end), "nothing has changed");
         for (file, text, expected) in [
             ("secret", b"two".to_vec(), true),

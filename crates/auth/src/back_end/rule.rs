@@ -1,12 +1,12 @@
-//! Rules in the JSON of EMQX 5, as tokens, documents and directories may have them:
+//! Rules in the JSON of EMQX 5, as plugins read them from tokens, documents and directories:
 //! `{"permission": "allow", "action": "publish", "topic": "a/#", "qos": [1], "retain": false}`.
 
 use connectors::Fault;
-use model::access::rules::{ClientMatcher, Operations, Rule, Rules, Topics};
-use model::access::{Operation, Verdict};
+use model::access::Verdict;
+use model::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use serde_json::Value;
 
-use super::ClientProfile;
+use super::question::Question;
 use crate::restriction::Restriction;
 
 /// Parses a list of ACL rules. The first rule that matches decides.
@@ -18,14 +18,25 @@ pub(crate) fn parse_rules(list: &[Value]) -> Result<Rules, String> {
 }
 
 /// Parses the ACL rules, and returns the verdict of the first one that matches the operation.
-pub(crate) fn decide(
-    list: &[Value],
-    client: &ClientProfile,
-    operation: Operation,
-    topic: &str,
-) -> Result<Option<Verdict>, Fault> {
+pub(crate) fn decide(list: &[Value], question: Question<'_>) -> Result<Option<Verdict>, Fault> {
     let rules = parse_rules(list).map_err(|why| Fault::BadAnswer(format!("a rule cannot be used: {why}")))?;
-    Ok(rules.first_match(&client.as_subject(), operation, topic).map(|(_, rule)| rule.verdict))
+    Ok(first_verdict(&rules, question))
+}
+
+pub(crate) fn first_verdict(rules: &Rules, question: Question<'_>) -> Option<Verdict> {
+    let (operation, topic) = question.acl?;
+    rules.first_match(&question.client.as_subject(), operation, topic).map(|(_, rule)| rule.verdict)
+}
+
+/// Reads the older form of an ACL: an object with the lists `pub`, `sub` and `all`.
+pub(crate) fn from_topic_lists(lists: &Value, parse_topic: fn(&str) -> Topics) -> Rules {
+    let rule = |(name, operations): (&str, Operations)| {
+        let topics = lists[name].as_array()?.iter().filter_map(Value::as_str).map(parse_topic).collect();
+        let conditions = Conditions::default();
+        Some(Rule { verdict: Verdict::Allow, clients: ClientMatcher::All, operations, conditions, topics })
+    };
+    let names = [("pub", Operations::Publish), ("sub", Operations::Subscribe), ("all", Operations::Both)];
+    Rules(names.into_iter().filter_map(rule).collect())
 }
 
 /// Reads the field `action`.

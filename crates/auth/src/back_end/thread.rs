@@ -47,17 +47,8 @@ impl BackEndThread {
 
     /// Wraps a back end in its request limiter, and connects it to this thread.
     pub fn open(&self, back_end: Arc<dyn BackEnd>, trial: Option<DefaultAclProbe>) -> Arc<OpenBackEnd> {
-        Arc::new(OpenBackEnd { trial, ..self.wrap(back_end) })
-    }
-
-    /// Like [`BackEndThread::open`], for a named source.
-    pub fn open_named(&self, back_end: Arc<dyn BackEnd>) -> Arc<OpenBackEnd> {
-        Arc::new(OpenBackEnd { refuses_bad_answers: true, ..self.wrap(back_end) })
-    }
-
-    fn wrap(&self, back_end: Arc<dyn BackEnd>) -> OpenBackEnd {
         let limiter = Arc::new(BackEndLimiter::new(back_end));
-        OpenBackEnd { batcher: self.batcher.clone(), limiter, trial: None, refuses_bad_answers: false }
+        Arc::new(OpenBackEnd { batcher: self.batcher.clone(), limiter, trial })
     }
 }
 
@@ -66,11 +57,13 @@ pub(crate) struct OpenBackEnd {
     batcher: Batcher,
     pub limiter: Arc<BackEndLimiter>,
     pub trial: Option<DefaultAclProbe>,
-    /// True if an answer that cannot be used refuses the client even with `auth.on_error = ignore`, as it may be a denial.
-    refuses_bad_answers: bool,
 }
 
 impl OpenBackEnd {
+    pub fn name(&self) -> &'static str {
+        self.limiter.back_end.name()
+    }
+
     pub fn has_acl(&self) -> bool {
         self.limiter.back_end.has_acl()
     }
@@ -85,11 +78,6 @@ impl OpenBackEnd {
             Some(trial) => trial.authorize(client, operation, topic).await,
             None => self.limiter.authorize(client, operation, topic).await,
         }
-    }
-
-    /// True if the failure of a request about the ACL is a denial even with `auth.on_error = ignore`.
-    pub fn is_final(&self, fault: &Fault) -> bool {
-        (self.refuses_bad_answers && matches!(fault, Fault::BadAnswer(_))) || self.limiter.would_skip_source(fault)
     }
 
     pub fn failing_default_acl(&self) -> Option<FailingDefaultAcl> {
@@ -109,22 +97,13 @@ impl OpenBackEnd {
 }
 
 impl Method for OpenBackEnd {
-    fn is_back_end(&self) -> bool {
-        true
-    }
-
-    fn name(&self) -> &'static str {
-        self.limiter.back_end.name()
-    }
-
     fn check(&self, request: &LoginRequest<'_>, _: &config::Zone) -> CheckOutcome {
         let client = request.profile();
         if let Some(answer) = self.limiter.try_login_inline(&client, request.password) {
             return CheckOutcome::Done(answer.into());
         }
         let password = request.password.map(<[u8]>::to_vec);
-        let (batcher, limiter) = (self.batcher.clone(), self.limiter.clone());
-        let login = BackEndLogin { limiter, client, password, refuses_bad_answers: self.refuses_bad_answers };
+        let (batcher, login) = (self.batcher.clone(), BackEndLogin { limiter: self.limiter.clone(), client, password });
         CheckOutcome::Asked(Box::new(move |done| batcher.spawn(login, done)))
     }
 }

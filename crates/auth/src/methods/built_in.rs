@@ -66,10 +66,6 @@ impl BuiltInUsers {
 }
 
 impl Method for BuiltInUsers {
-    fn name(&self) -> &'static str {
-        "mnesia"
-    }
-
     fn check(&self, request: &LoginRequest<'_>, zone: &config::Zone) -> CheckOutcome {
         let (group, lists) = (self.group_for(zone), self.lists.read());
         let (mut users, has_other_name) = self.users_of(&lists, group, request);

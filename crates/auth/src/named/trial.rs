@@ -6,14 +6,15 @@ use config::{NamedSource, SourceSettings, Zone};
 use model::access::{Operation, Verdict};
 use tokio::sync::{Semaphore, oneshot};
 
-use super::remote::Explained;
-use super::values::Values;
-use super::{needs_password, open_remote, read_rules, read_settings};
+use super::{read_rules, read_settings};
 use crate::access_control::AccessControl;
-use crate::back_end::{ClientProfile, LoginAnswer, request_time_limit};
+use crate::back_end::question::Question;
+use crate::back_end::{ClientProfile, Explained};
 use crate::explain::DecisionTrace;
+use crate::login_source::needs_password;
 use crate::method::{Answer, CheckOutcome, LoginRequest, Method};
 use crate::methods::built_in::BuiltInUsers;
+use crate::methods::open_named;
 use crate::sources::AclSource;
 
 /// Limits the tests that run at a time, as each opens connections of its own.
@@ -73,7 +74,7 @@ impl AccessControl {
         client: &ClientProfile,
         question: &TrialQuestion,
     ) -> Result<TrialOutcome, String> {
-        let values = match (read_settings(source)?, question) {
+        let question = match (read_settings(source)?, question) {
             (_, TrialQuestion::Login { password: None }) if needs_password(source.kind) => {
                 return Ok(TrialOutcome::of_acl((Some(Verdict::Deny), "the client has no password".into())));
             }
@@ -90,18 +91,18 @@ impl AccessControl {
             ) => {
                 return self.ask_rules(source, &settings, client, *operation, topic).map(TrialOutcome::of_acl);
             }
-            (_, TrialQuestion::Login { password }) => Values::of_login(client, password.as_deref()),
-            (_, TrialQuestion::Acl(operation, topic)) => Values::of_acl(client, *operation, topic),
+            (_, TrialQuestion::Login { password }) => Question::of_login(client, password.as_deref()),
+            (_, TrialQuestion::Acl(operation, topic)) => Question::of_acl(client, *operation, topic),
         };
-        let remote = open_remote(source)?;
+        let back_end = open_named(source, "")?;
         let asking = async {
-            if values.acl.is_some() {
-                return remote.authorize(values).await.map(TrialOutcome::of_acl);
+            if question.acl.is_some() {
+                return back_end.ask_acl(question).await.map(TrialOutcome::of_acl);
             }
-            let (answer, cause): Explained<LoginAnswer> = remote.login(values).await?;
+            let (answer, cause) = back_end.ask_login(question).await?;
             Ok(TrialOutcome::of_login(answer.into(), &cause))
         };
-        let outcome = tokio::time::timeout(request_time_limit(remote.limits()), asking).await;
+        let outcome = tokio::time::timeout(back_end.outline().time_limit, asking).await;
         outcome.map_err(|_| "it gives no answer")?.map_err(|fault| fault.reason().to_owned())
     }
 
@@ -136,28 +137,8 @@ async fn ask_users(
     client: &ClientProfile,
     password: Option<&[u8]>,
 ) -> Result<TrialOutcome, String> {
-    let request = LoginRequest {
-        client_id: &client.client_id,
-        username: client.username.as_deref(),
-        password,
-        peer: client.peer,
-        is_local: false,
-        listener: "",
-        listener_port: 0,
-        gateway: None,
-        common_name: None,
-        subject: None,
-        cert_pem: None,
-        zone: &client.zone,
-        placeholders: client.placeholders,
-        attributes: &client.attributes,
-        mountpoint: None,
-        is_known: false,
-        needs_is_verified: false,
-        certificate_username: None,
-        certificate_client_id: None,
-        tenant_field: None,
-    };
+    let request =
+        LoginRequest { password, ..LoginRequest::new(&client.client_id, client.username.as_deref(), client.peer) };
     let answer = match users.check(&request, &Zone::default()) {
         CheckOutcome::Done(answer) => answer,
         CheckOutcome::Slow(work, _) | CheckOutcome::Asked(work) => {

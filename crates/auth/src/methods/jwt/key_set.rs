@@ -1,7 +1,6 @@
 //! A key set (JWKS) by URL. It is fetched when the first token names a key, then at an interval, and when a token names an unknown key.
 
 use std::collections::{BTreeSet, HashMap};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,14 +13,12 @@ use tokio::time::Instant;
 
 use super::jwk;
 use super::keys::Key;
+use crate::methods::http::named::Endpoint;
 
 /// Maximum size of a downloaded key set, in bytes.
 const BYTES_MAX: usize = 1 << 20;
 /// Minimum time before a token can trigger another fetch, so that tokens with made-up key ids cannot flood the server.
 const PAUSE: Duration = Duration::from_secs(5);
-
-/// Fetches the JSON of a key set.
-pub(crate) type Download = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<Vec<u8>, String>> + Send>> + Send + Sync>;
 
 /// Keys by their ids.
 type Keys = HashMap<String, Arc<[Key]>>;
@@ -47,9 +44,7 @@ pub(crate) enum KeyLookup {
 struct KeySetFetcher {
     /// The URL without credentials, path and query string, for log and error messages.
     shown: String,
-    download: Download,
-    /// True if keys without an id are kept, under the empty id.
-    keeps_unnamed: bool,
+    origin: Origin,
     /// Ids and problems of the keys in the last set. Each is logged once.
     problems: Mutex<BTreeSet<(String, String)>>,
     /// The cached keys; `None` until the first successful fetch.
@@ -58,35 +53,33 @@ struct KeySetFetcher {
     last: tokio::sync::Mutex<Option<(Instant, Result<(), String>)>>,
 }
 
+enum Origin {
+    /// A URL, and the time limit of its download.
+    Plugin(Client, Secret, Duration),
+    Named(Endpoint),
+}
+
 impl KeySet {
     /// # Errors
     /// The system's CA certificates cannot be read.
-    pub fn new(url: &Secret, interval: Duration, timeout: Duration) -> Result<KeySet, String> {
+    pub fn of_plugin(url: &Secret, interval: Duration, timeout: Duration) -> Result<KeySet, String> {
         let text = url.reveal();
-        let client = Client::new(text, &ClientTls::default());
+        let client = Client::new(text, &ClientTls::default()).map_err(|why| format!("auth.jwt.jwks: {why}"))?;
         // Hide the URL's query, which may hold a secret. If it contains `@`, that may be the end of a password, so hide the
         // whole URL.
         let (address, query) = text.split_once('?').unwrap_or((text, ""));
         let shown =
             if query.contains('@') { "auth.jwt.jwks".to_owned() } else { config::secrets::concealed_url(address) };
-        let request = Arc::new((client.map_err(|why| format!("auth.jwt.jwks: {why}"))?, url.clone()));
-        let download: Download = Box::new(move || {
-            let request = request.clone();
-            Box::pin(async move {
-                let (client, url) = &*request;
-                client.get(url.reveal()).timeout(timeout).send().await?.require_success()?.body(BYTES_MAX).await
-            })
-        });
-        Ok(KeySet::from_fetcher(KeySetFetcher::new(shown, download), interval))
+        Ok(KeySet::new(shown, Origin::Plugin(client, url.clone(), timeout), interval))
     }
 
-    /// Returns a set for [`KeySet::candidates`], which also uses keys without an id.
-    pub fn with_download(shown: String, download: Download, interval: Duration) -> KeySet {
-        KeySet::from_fetcher(KeySetFetcher { keeps_unnamed: true, ..KeySetFetcher::new(shown, download) }, interval)
+    pub fn of_named(endpoint: Endpoint, interval: Duration) -> KeySet {
+        KeySet::new(endpoint.shown().to_owned(), Origin::Named(endpoint), interval)
     }
 
-    fn from_fetcher(source: KeySetFetcher, interval: Duration) -> KeySet {
-        KeySet { source: Arc::new(source), interval, renewal: Mutex::default() }
+    fn new(shown: String, origin: Origin, interval: Duration) -> KeySet {
+        let (problems, keys, last, renewal) = Default::default();
+        KeySet { source: Arc::new(KeySetFetcher { shown, origin, problems, keys, last }), interval, renewal }
     }
 
     /// Returns the keys with this id, or else all keys.
@@ -140,11 +133,6 @@ impl KeySet {
 }
 
 impl KeySetFetcher {
-    fn new(shown: String, download: Download) -> KeySetFetcher {
-        let (problems, keys, last) = Default::default();
-        KeySetFetcher { shown, download, keeps_unnamed: false, problems, keys, last }
-    }
-
     fn get(&self, id: &str) -> Option<Arc<[Key]>> {
         self.keys.lock().as_ref()?.get(id).cloned()
     }
@@ -173,7 +161,12 @@ impl KeySetFetcher {
     }
 
     async fn download(&self) -> Result<Keys, String> {
-        let body = (self.download)().await?;
+        let body = match &self.origin {
+            Origin::Plugin(client, url, timeout) => {
+                client.get(url.reveal()).timeout(*timeout).send().await?.require_success()?.body(BYTES_MAX).await?
+            }
+            Origin::Named(endpoint) => endpoint.download().await?,
+        };
         let set: Value = serde_json::from_slice(&body).map_err(|_| "the answer is no JSON")?;
         let entries = set.get("keys").and_then(Value::as_array).ok_or("the answer has no list `keys`")?;
         Ok(self.parse_entries(entries))
@@ -184,8 +177,8 @@ impl KeySetFetcher {
         let mut keys: HashMap<String, Vec<Key>> = HashMap::new();
         let mut problems = BTreeSet::new();
         for entry in entries {
-            // The plugin never uses keys without an id, as in 4.4.
-            let Some(id) = entry["kid"].as_str().or(self.keeps_unnamed.then_some("")) else {
+            // The plugin never uses keys without an id, as in 4.4. A named source keeps them under the empty id.
+            let Some(id) = entry["kid"].as_str().or(matches!(self.origin, Origin::Named(_)).then_some("")) else {
                 problems.insert((String::new(), "it is not used: it has no kid".to_owned()));
                 continue;
             };

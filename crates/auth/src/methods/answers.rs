@@ -1,49 +1,23 @@
-//! The meaning of the answers of named sources: stored passwords, the fields of a login, and ACL rules as objects.
+//! The JSON of named sources: the fields of a login, ACL rules as objects, and objects in their settings.
 
-use config::HashScheme;
-use connectors::Fault;
+use std::borrow::Cow;
+
 use model::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use model::access::{AttributeError, Grant, QoS, TokenAcl, Verdict};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use super::remote::Explained;
-use super::values::{Values, plain_text};
-use crate::back_end::password_hash::matches_scheme;
-use crate::back_end::{LoginAnswer, tenant_fields};
-use crate::method::Denial;
+use crate::back_end::question::Question;
+use crate::back_end::{Explained, rule, tenant_fields};
 
-/// The record of a user in a database.
-pub(super) struct StoredUser<'a> {
-    pub hash: &'a [u8],
-    pub salt: Option<&'a [u8]>,
-    pub is_superuser: bool,
-    /// The result of [`tenant_fields`].
-    pub grant: Grant,
+/// Parses a setting that is a JSON object. The error does not quote it.
+pub(super) fn json_object(setting: &str, text: Option<&str>) -> Result<Map<String, Value>, String> {
+    let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(Map::new()) };
+    serde_json::from_str(text).map_err(|_| format!("{setting} must be a JSON object"))
 }
 
-impl StoredUser<'_> {
-    pub async fn check(&self, scheme: HashScheme, password: Option<&[u8]>) -> Result<Explained<LoginAnswer>, Fault> {
-        let Some(password) = password else { return Ok(refuse("the client has no password")) };
-        if !matches_scheme(scheme, self.hash, self.salt.unwrap_or_default(), password).await? {
-            return Ok(refuse(format!("the password does not match the stored hash, read as {scheme}")));
-        }
-        let grant = Grant { is_superuser: self.is_superuser, ..self.grant.clone() };
-        Ok((LoginAnswer::Allow(grant), "the password matches".into()))
-    }
-}
-
-/// Refuses a client for its credentials.
-pub(super) fn refuse(cause: impl Into<std::borrow::Cow<'static, str>>) -> Explained<LoginAnswer> {
-    (LoginAnswer::Deny(Denial::BadUserNameOrPassword), cause.into())
-}
-
-/// Leaves a client to the next source.
-pub(super) fn pass_on(cause: impl Into<std::borrow::Cow<'static, str>>) -> Explained<LoginAnswer> {
-    (LoginAnswer::Unknown, cause.into())
-}
-
-pub(super) fn pass_on_binary_password() -> Explained<LoginAnswer> {
-    pass_on("the password is not UTF-8, and cannot be sent")
+/// Returns a text as it is, and any other value as JSON.
+pub(super) fn plain_text(value: &Value) -> Cow<'_, str> {
+    value.as_str().map_or_else(|| value.to_string().into(), Cow::Borrowed)
 }
 
 /// Returns true for `true` and for a whole number from 1, also as a text.
@@ -69,36 +43,21 @@ pub(super) fn read_grant(fields: &Value, acl: Option<&Value>, ends_at: Option<f6
     }
     let rules = match acl {
         None => return Ok(grant),
-        Some(Value::Array(list)) => list.iter().map(parse_rule).collect::<Result<_, _>>()?,
-        Some(lists @ Value::Object(_)) => rules_from_topic_lists(lists).collect(),
+        Some(Value::Array(list)) => Rules(list.iter().map(parse_rule).collect::<Result<_, _>>()?),
+        Some(lists @ Value::Object(_)) => rule::from_topic_lists(lists, Topics::parse),
         Some(_) => return Err("the ACL is no list of rules".into()),
     };
     let falls_through = acl.is_some_and(Value::is_array);
-    Ok(Grant { acl: Some(TokenAcl { rules: Rules(rules), expires_at: ends_at, falls_through }), ..grant })
-}
-
-/// Reads the older form of an ACL: an object with the lists `pub`, `sub` and `all`.
-fn rules_from_topic_lists(lists: &Value) -> impl Iterator<Item = Rule> {
-    let names = [("pub", Operations::Publish), ("sub", Operations::Subscribe), ("all", Operations::Both)];
-    names.into_iter().filter_map(|(name, operations)| {
-        let topics = lists[name].as_array()?.iter().filter_map(Value::as_str).map(Topics::parse).collect();
-        let conditions = Conditions::default();
-        Some(Rule { verdict: Verdict::Allow, clients: ClientMatcher::All, operations, conditions, topics })
-    })
+    Ok(Grant { acl: Some(TokenAcl { rules, expires_at: ends_at, falls_through }), ..grant })
 }
 
 /// Returns the verdict of the first rule that matches. An invalid rule is logged and skipped.
-pub(super) fn first_match(rules: impl Iterator<Item = Value>, values: Values<'_>) -> Explained<Option<Verdict>> {
-    let (mut count, mut invalid, who) = (0, None, values.client.as_subject());
-    let mut verdict = None;
+pub(super) fn first_match(rules: impl Iterator<Item = Value>, question: Question<'_>) -> Explained<Option<Verdict>> {
+    let (mut count, mut invalid, mut verdict) = (0, None, None);
     for rule in rules {
         count += 1;
         match parse_rule(&rule) {
-            Ok(rule) => {
-                let rules = Rules([rule].into());
-                let matched = values.acl.and_then(|(operation, topic)| rules.first_match(&who, operation, topic));
-                verdict = matched.map(|(_, rule)| rule.verdict);
-            }
+            Ok(rule) => verdict = rule::first_verdict(&Rules([rule].into()), question),
             Err(why) => drop(invalid.get_or_insert(format!("rule {count} is skipped: {why}"))),
         }
         if verdict.is_some() {
@@ -108,7 +67,7 @@ pub(super) fn first_match(rules: impl Iterator<Item = Value>, values: Values<'_>
     let mut cause =
         if verdict.is_some() { format!("rule {count} matches") } else { format!("none of {count} rules matches") };
     if let Some(why) = invalid {
-        tracing::warn!(clientid = values.client.client_id, why, "a source has an invalid ACL rule");
+        tracing::warn!(clientid = question.client.client_id, why, "a source has an invalid ACL rule");
         cause += &format!("; {why}");
     }
     (verdict, cause.into())
@@ -178,7 +137,7 @@ mod tests {
         ]);
         let (allow, deny) = (Some(Verdict::Allow), Some(Verdict::Deny));
         for (topic, verdict) in [("a", allow), ("b", deny), ("c/d", allow), ("dev-c", allow), ("u/x", None)] {
-            let values = Values::of_acl(&client, Operation::PUBLISH, topic);
+            let values = Question::of_acl(&client, Operation::PUBLISH, topic);
             let (found, cause) = first_match(rules.as_array().unwrap().iter().cloned(), values);
             assert_eq!(found, verdict, "{topic}");
             assert!(cause.contains("rule 1 is skipped"), "{cause}");

@@ -7,7 +7,7 @@ use md5::{Digest, Md5};
 use sha1::Sha1;
 use sha2::{Sha224, Sha256, Sha384, Sha512};
 
-use crate::back_end::password_hash::{matches_go_auth, matches_scheme};
+use super::password_hash::{matches_go_auth, matches_scheme};
 use crate::passwords::{GoAuthHash, constant_time_eq};
 
 /// Hashes a password and its salt.
@@ -17,7 +17,7 @@ type Hash = fn(&[u8], &[u8]) -> Vec<u8>;
 ///
 /// # Errors
 /// No value matches, and at least one value cannot be checked.
-pub(crate) async fn any_matches(values: &[&[u8]], password: &[u8]) -> Result<bool, Fault> {
+pub(crate) async fn any_matches(values: &[Vec<u8>], password: &[u8]) -> Result<bool, Fault> {
     let mut outcome = Ok(false);
     for stored in values {
         match matches(stored, password).await {
@@ -43,12 +43,10 @@ async fn matches(stored: &[u8], password: &[u8]) -> Result<bool, Fault> {
         return Ok(false);
     };
     let scheme = scheme.to_ascii_uppercase();
-    let unknown = || {
-        Fault::BadAnswer(format!("the password hash in the entry has the scheme {{{scheme}}}, which is not supported"))
-    };
+    let shown = format!("{{{scheme}}}");
     if scheme == "CRYPT" {
         if !hash.starts_with("$2") {
-            return Err(Fault::BadAnswer("the password hash in the entry is {CRYPT}, but not bcrypt".into()));
+            return Err(Fault::BadAnswer(format!("the password hash in the entry is {shown}, but not bcrypt")));
         }
         let bcrypt = config::HashScheme::Bcrypt { has_salt: false, cost: 0 };
         return matches_scheme(bcrypt, hash.as_bytes(), &[], password).await;
@@ -65,14 +63,14 @@ async fn matches(stored: &[u8], password: &[u8]) -> Result<bool, Fault> {
         "SSHA384" => (digest::<Sha384>, true),
         "SHA512" => (digest::<Sha512>, false),
         "SSHA512" => (digest::<Sha512>, true),
-        _ => return Err(unknown()),
+        _ => return Err(Fault::BadAnswer(format!("the password hash in the entry has the scheme {shown}, which is not supported"))),
     };
     let hash = STANDARD
         .decode(hash.trim())
-        .map_err(|_| Fault::BadAnswer(format!("the {{{scheme}}} in the entry is not Base64")))?;
+        .map_err(|_| Fault::BadAnswer(format!("the {shown} in the entry is not Base64")))?;
     let length = digest(b"", b"").len();
     let Some((hash, salt)) = hash.split_at_checked(length).filter(|(_, salt)| salted || salt.is_empty()) else {
-        return Err(Fault::BadAnswer(format!("the {{{scheme}}} in the entry has a wrong length")));
+        return Err(Fault::BadAnswer(format!("the {shown} in the entry has a wrong length")));
     };
     Ok(constant_time_eq(&digest(password, salt), hash))
 }
