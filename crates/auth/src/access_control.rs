@@ -272,7 +272,7 @@ pub fn login_key_warning(settings: &Settings) -> Option<String> {
 }
 
 /// Checks that `ban_bootstrap_file` can be read: a node must not start without its bans.
-fn check_ban_file(settings: &Settings) -> Result<(), String> {
+pub(crate) fn check_ban_file(settings: &Settings) -> Result<(), String> {
     settings.access.ban_bootstrap_file.iter().try_for_each(|file| crate::ban_file::read_file(file, 0).map(drop))
 }
 

@@ -53,7 +53,7 @@ impl Sources {
     /// Returns whether a name or the address of a client is banned now.
     pub fn is_banned(&self, client: &model::info::ClientIdentity<'_>) -> bool {
         let now_secs = Clock::epoch().0 / 1_000;
-        self.lists.read().ban_of(client.client_id, client.username, client.peer.ip(), now_secs).is_some()
+        self.lists.read().ban_of(Some(client.client_id), client.username, client.peer.ip(), now_secs).is_some()
     }
 
     /// Allows a client that an authentication method has accepted.
@@ -86,7 +86,7 @@ impl Sources {
         if zone.enable_ban
             && let lists = self.lists.read()
             && let stored_id = (!(lists.defers_client_id_bans() && trail.is_for_real_client())).then_some(client_id)
-            && let Some((kind, ban)) = lists.ban_of_login(stored_id, username, peer.ip(), now_secs)
+            && let Some((kind, ban)) = lists.ban_of(stored_id, username, peer.ip(), now_secs)
         {
             trail.record_step(DecisionSource::Ban, Some(Verdict::Deny), || explain::describe_ban(kind, ban));
             return Decision::Deny(Denial::Banned);

@@ -116,18 +116,14 @@ impl AccessControl {
                     is_allowed: no_match == Verdict::Allow,
                 };
                 let ruling = ask_hook(hook.clone(), request, trail).await;
-                count(HOOK_SOURCE, outcome_of_hook_answer(&ruling));
+                count(HOOK_SOURCE, ruling.outcome());
                 if matches!(ruling, HookAnswer::AfterFailure { .. }) {
                     failure = Some(AclFailure::Skipped);
                 }
-                match ruling {
-                    HookAnswer::Provisional(is_allowed) | HookAnswer::AfterFailure { is_allowed, is_final: false } => {
-                        provisional = Some(verdict_of(is_allowed)).filter(|verdict| *verdict != no_match)
-                    }
-                    HookAnswer::Final(is_allowed) | HookAnswer::AfterFailure { is_allowed, .. } => {
-                        return decided(verdict_of(is_allowed), failure, decider);
-                    }
-                    HookAnswer::Failed(_) => return decided(Verdict::Deny, Some(AclFailure::Final), decider),
+                match ruling.outcome() {
+                    Ok(None) => provisional = Some(ruling.verdict()).filter(|verdict| *verdict != no_match),
+                    Ok(Some(verdict)) => return decided(verdict, failure, decider),
+                    Err(_) => return decided(Verdict::Deny, Some(AclFailure::Final), decider),
                 }
             }
             let AclSource::BackEnd(number) = source else {
@@ -240,33 +236,12 @@ async fn ask_hook(hook: Arc<dyn AccessHook>, request: HookRequest, trail: &mut D
     hook.ask(request, Box::new(|ruling| drop(reply.send(ruling))));
     let ruling = ruling.await.unwrap_or_else(|_| HookAnswer::Failed("the node stops".into()));
     let source = DecisionSource::BackEnd(HOOK_SOURCE);
-    match &ruling {
-        HookAnswer::Provisional(_) | HookAnswer::AfterFailure { is_final: false, .. } => {
-            trail.record_step(source, None, || format!("{HOOK_SOURCE} was asked."))
-        }
-        HookAnswer::Final(is_allowed) | HookAnswer::AfterFailure { is_allowed, .. } => {
-            let verdict = verdict_of(*is_allowed);
-            trail.record_step(source, Some(verdict), || describe_verdict(HOOK_SOURCE, verdict));
-        }
-        HookAnswer::Failed(why) => {
-            trail.record_step(source, Some(Verdict::Deny), || format!("{HOOK_SOURCE} has failed: {why}."))
-        }
+    match ruling.outcome() {
+        Ok(None) => trail.record_step(source, None, || format!("{HOOK_SOURCE} was asked.")),
+        Ok(Some(verdict)) => trail.record_step(source, Some(verdict), || describe_verdict(HOOK_SOURCE, verdict)),
+        Err(why) => trail.record_step(source, Some(Verdict::Deny), || format!("{HOOK_SOURCE} has failed: {why}.")),
     }
     ruling
-}
-
-fn outcome_of_hook_answer(ruling: &HookAnswer) -> Outcome<'_> {
-    match ruling {
-        HookAnswer::Provisional(_) | HookAnswer::AfterFailure { is_final: false, .. } => Ok(None),
-        HookAnswer::Final(is_allowed) | HookAnswer::AfterFailure { is_allowed, .. } => {
-            Ok(Some(verdict_of(*is_allowed)))
-        }
-        HookAnswer::Failed(why) => Err(why),
-    }
-}
-
-fn verdict_of(is_allowed: bool) -> Verdict {
-    if is_allowed { Verdict::Allow } else { Verdict::Deny }
 }
 
 fn describe_answer(back_end: &OpenBackEnd, verdict: Option<Verdict>) -> String {
@@ -453,7 +428,7 @@ mod tests {
             let names = AclSubject::new("c", None, client().peer);
             let who = AclSubject { no_match: Some(Verdict::Allow), grant: Some(&grant), ..names };
             for topic in ["local/c", "token", "yes"] {
-                let expected = verdict_of(allowed.contains(&topic));
+                let expected = if allowed.contains(&topic) { Verdict::Allow } else { Verdict::Deny };
                 assert_eq!(access.check_permission(&who, Operation::RECEIVE, topic), expected, "{topic}");
                 assert_eq!(access.read_rules(&who).expect("few").verdict(topic, Operation::RECEIVE.qos()), expected);
             }

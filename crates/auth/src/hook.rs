@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::{AnonymousPolicy, Zone};
-use model::access::Operation;
+use model::access::{Operation, Verdict};
 
 use crate::back_end::ClientProfile;
 use crate::method::{Answer, CheckOutcome, Denial, LoginRequest, Method};
+use crate::usage::Outcome;
 
 /// An authentication and ACL source that [`crate::AccessControl::set_hook`] installs. No method may block.
 pub trait AccessHook: Send + Sync {
@@ -51,6 +52,27 @@ pub enum HookAnswer {
     },
 }
 
+impl HookAnswer {
+    /// Returns the final verdict, `None` if the next source is asked, or the cause of the failure.
+    pub(crate) fn outcome(&self) -> Outcome<'_> {
+        match self {
+            HookAnswer::Provisional(_) | HookAnswer::AfterFailure { is_final: false, .. } => Ok(None),
+            HookAnswer::Final(_) | HookAnswer::AfterFailure { .. } => Ok(Some(self.verdict())),
+            HookAnswer::Failed(why) => Err(why),
+        }
+    }
+
+    /// Returns the verdict, whether it is final or not.
+    pub(crate) fn verdict(&self) -> Verdict {
+        match self {
+            HookAnswer::Provisional(true)
+            | HookAnswer::Final(true)
+            | HookAnswer::AfterFailure { is_allowed: true, .. } => Verdict::Allow,
+            _ => Verdict::Deny,
+        }
+    }
+}
+
 /// Adapts an access hook to the interface of an authentication method.
 pub(crate) struct HookMethod(pub Arc<dyn AccessHook>);
 
@@ -61,13 +83,11 @@ impl Method for HookMethod {
             permission: Permission::Login { password: login.password.unwrap_or_default().to_vec() },
             is_allowed: zone.allow_anonymous == AnonymousPolicy::Allow,
         };
-        let answer = |ruling| match ruling {
-            HookAnswer::Provisional(is_allowed) | HookAnswer::AfterFailure { is_allowed, is_final: false } => {
-                Answer::Provisional(is_allowed)
-            }
-            HookAnswer::Final(true) | HookAnswer::AfterFailure { is_allowed: true, .. } => Answer::Allow(None),
-            HookAnswer::Failed(why) => Answer::FailedClosed(why),
-            HookAnswer::Final(false) | HookAnswer::AfterFailure { .. } => Answer::Deny(Denial::NotAuthorized),
+        let answer = |ruling: HookAnswer| match ruling.outcome() {
+            Ok(None) => Answer::Provisional(ruling.verdict() == Verdict::Allow),
+            Ok(Some(Verdict::Allow)) => Answer::Allow(None),
+            Ok(Some(Verdict::Deny)) => Answer::Deny(Denial::NotAuthorized),
+            Err(why) => Answer::FailedClosed(why.to_owned()),
         };
         let hook = self.0.clone();
         CheckOutcome::Asked(Box::new(move |done| hook.ask(request, Box::new(move |ruling| done(answer(ruling))))))

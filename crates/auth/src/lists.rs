@@ -149,12 +149,8 @@ impl<T> ByName<T> {
 
     /// Returns all values, sorted by kind and name.
     fn all(&self) -> Vec<(Kind, &str, &T)> {
-        let each = |(kind, names): (&Kind, _)| {
-            let names: &HashMap<Box<str>, T> = names;
-            let kind = *kind;
-            names.iter().map(move |(name, value)| (kind, &**name, value)).collect::<Vec<_>>()
-        };
-        let mut all: Vec<_> = self.0.iter().flat_map(|(kind, names)| each((kind, names))).collect();
+        let named = self.0.iter().flat_map(|(kind, names)| names.iter().map(|(name, value)| (*kind, &**name, value)));
+        let mut all = Vec::from_iter(named);
         all.sort_by_key(|(kind, name, _)| (*kind, *name));
         all
     }

@@ -93,7 +93,7 @@ impl OpenSource {
 /// # Errors
 /// A text for the operator.
 pub fn check_named_sources(settings: &Settings) -> Result<Vec<String>, String> {
-    settings.access.ban_bootstrap_file.iter().try_for_each(|file| crate::ban_file::read_file(file, 0).map(drop))?;
+    crate::access_control::check_ban_file(settings)?;
     let mut warnings = Vec::new();
     for source in settings.back_ends.named.iter().filter(|source| source.is_enabled) {
         match read_settings(source)? {

@@ -52,20 +52,13 @@ impl Mechanism {
     }
 
     fn mac(self, key: &[u8], data: &[u8]) -> Vec<u8> {
-        const ANY_LENGTH: &str = "HMAC takes keys of any length";
+        fn mac<M: Mac + KeyInit>(key: &[u8], data: &[u8]) -> Vec<u8> {
+            let mac = M::new_from_slice(key).expect("HMAC takes keys of any length");
+            mac.chain_update(data).finalize().into_bytes().to_vec()
+        }
         match self {
-            Mechanism::Sha256 => Hmac::<Sha256>::new_from_slice(key)
-                .expect(ANY_LENGTH)
-                .chain_update(data)
-                .finalize()
-                .into_bytes()
-                .to_vec(),
-            Mechanism::Sha512 => Hmac::<Sha512>::new_from_slice(key)
-                .expect(ANY_LENGTH)
-                .chain_update(data)
-                .finalize()
-                .into_bytes()
-                .to_vec(),
+            Mechanism::Sha256 => mac::<Hmac<Sha256>>(key, data),
+            Mechanism::Sha512 => mac::<Hmac<Sha512>>(key, data),
         }
     }
 

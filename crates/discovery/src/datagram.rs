@@ -104,7 +104,7 @@ fn parse(bytes: &[u8]) -> Option<DatagramFields<'_>> {
     rest.is_empty().then_some((kind, *nonce, cluster, node, signed, mac))
 }
 
-fn split_length_prefixed(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(super) fn split_length_prefixed(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk::<2>()?;
     rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))
 }

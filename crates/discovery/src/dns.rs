@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use config::DnsRecords;
+use config::{DnsDiscovery, DnsRecords};
 use hickory_resolver::TokioResolver;
 use hickory_resolver::config::ResolveHosts;
 use hickory_resolver::net::{DnsError, NetError};
@@ -15,20 +15,18 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
 /// The DNS strategy: the name to look up, and how its records become node names.
 pub(super) struct Dns {
-    name: String,
-    app: String,
-    records: DnsRecords,
+    settings: DnsDiscovery,
     /// Whether the last DNS answer said that the name has no records.
     pub is_without_records: bool,
 }
 
 impl Dns {
-    pub fn new(name: &str, app: &str, records: DnsRecords) -> Dns {
-        Dns { name: name.into(), app: app.into(), records, is_without_records: false }
+    pub fn new(settings: DnsDiscovery) -> Dns {
+        Dns { settings, is_without_records: false }
     }
 
     fn record_type(&self) -> RecordType {
-        match self.records {
+        match self.settings.records {
             DnsRecords::A => RecordType::A,
             DnsRecords::Aaaa => RecordType::AAAA,
             DnsRecords::Srv => RecordType::SRV,
@@ -40,12 +38,13 @@ impl Dns {
     }
 
     pub fn describe_query(&self) -> String {
-        format!("DNS for the {} records of {}", self.record_type(), self.name)
+        format!("DNS for the {} records of {}", self.record_type(), self.settings.name)
     }
 
     /// Looks up the DNS records, and returns the node names, sorted and without duplicates.
     pub async fn discover_nodes(&mut self) -> Result<Vec<String>, String> {
-        let mut name = Name::from_utf8(&self.name).map_err(|e| format!("{} is no name: {e}", self.name))?;
+        let mut name =
+            Name::from_utf8(&self.settings.name).map_err(|e| format!("{} is no name: {e}", self.settings.name))?;
         // Do not append the search domains of the host.
         name.set_fqdn(true);
         // Read /etc/resolv.conf again: it may have changed.
@@ -68,17 +67,17 @@ impl Dns {
     }
 
     fn node_name(&self, record: &RData) -> Option<String> {
-        let host = match (self.records, record) {
+        let host = match (self.settings.records, record) {
             (DnsRecords::A, RData::A(address)) => address.to_string(),
             (DnsRecords::Aaaa, RData::AAAA(address)) => address.to_string(),
             (DnsRecords::Srv, RData::SRV(service)) => service.target.to_string().trim_end_matches('.').to_owned(),
             _ => return None,
         };
-        Some(format!("{}@{host}", self.app))
+        Some(format!("{}@{host}", self.settings.app))
     }
 
     fn describe_error(&self, error: &NetError) -> String {
-        let name = &self.name;
+        let name = &self.settings.name;
         match error {
             error if error.is_nx_domain() => format!("there is no name {name} (NXDOMAIN)"),
             error if error.is_no_records_found() => format!("{name} has no {} record", self.record_type()),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::value::split_credentials;
-use config::{AddressType, ClientTls};
+use config::{AddressType, ClientTls, K8sDiscovery};
 use hyper::StatusCode;
 use net::http;
 use serde_json::Value;
@@ -31,18 +31,6 @@ const WATCH_SECS: u64 = 240;
 const WATCH_LIMIT: Duration = Duration::from_secs(WATCH_SECS + 30);
 /// Maximum size of one watch event, in bytes. An EndpointSlice has at most 1,000 addresses.
 const EVENT_BYTES_MAX: usize = 4 << 20;
-
-/// The Kubernetes service to query, and the rules that turn its addresses into node names.
-#[derive(Clone)]
-pub(super) struct ServiceNaming {
-    pub app: String,
-    pub kind: AddressType,
-    pub suffix: String,
-    pub namespace: String,
-    pub service: String,
-    /// Whether to prefer IPv6 addresses, as this node uses IPv6. A dual-stack service has a slice for each family.
-    pub ipv6: bool,
-}
 
 /// One address of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +54,7 @@ type Endpoints = BTreeMap<String, Vec<Endpoint>>;
 
 /// The Kubernetes strategy.
 pub(super) struct K8s {
-    server: Rc<ApiServer>,
+    service: Rc<Service>,
     kind: ObjectKind,
     /// Current endpoints, as long as a watch is open.
     watched: Rc<RefCell<Option<Endpoints>>>,
@@ -77,15 +65,17 @@ pub(super) struct K8s {
     why_empty: Option<String>,
 }
 
-struct ApiServer {
-    url: String,
-    naming: ServiceNaming,
+/// The Kubernetes service to query, and the rules that turn its addresses into node names.
+struct Service {
+    settings: K8sDiscovery,
+    /// Whether to prefer IPv6 addresses, as this node uses IPv6. A dual-stack service has a slice for each family.
+    ipv6: bool,
 }
 
 impl K8s {
-    pub fn new(apiserver: &str, naming: ServiceNaming, handle: Arc<DiscoveryHandle>) -> K8s {
+    pub fn new(settings: K8sDiscovery, ipv6: bool, handle: Arc<DiscoveryHandle>) -> K8s {
         K8s {
-            server: Rc::new(ApiServer { url: apiserver.trim_end_matches('/').to_owned(), naming }),
+            service: Rc::new(Service { settings, ipv6 }),
             kind: ObjectKind::Slices,
             watched: Rc::default(),
             watch: None,
@@ -96,10 +86,10 @@ impl K8s {
     }
 
     pub fn describe_query(&self) -> String {
-        let ServiceNaming { namespace, service, .. } = &self.server.naming;
+        let K8sDiscovery { namespace, service_name, .. } = &self.service.settings;
         let objects = if self.kind == ObjectKind::Slices { "EndpointSlices" } else { "Endpoints" };
-        let (server, _) = split_credentials(&self.server.url);
-        format!("Kubernetes at {server} for the {objects} of {namespace}/{service}")
+        let (server, _) = split_credentials(self.service.server_url());
+        format!("Kubernetes at {server} for the {objects} of {namespace}/{service_name}")
     }
 
     pub fn diagnostic_text(&self) -> String {
@@ -109,33 +99,31 @@ impl K8s {
     pub async fn discover_nodes(&mut self) -> Result<Vec<String>, String> {
         self.why_empty = None;
         if let Some(endpoints) = &*self.watched.borrow()
-            && endpoints.values().any(|nodes| !nodes.is_empty())
+            && has_addresses(endpoints)
         {
-            return Ok(self.server.naming.node_names(endpoints));
+            return Ok(self.service.node_names(endpoints));
         }
         self.remark.clear();
-        let (kind, (endpoints, version)) = match self.server.list(ObjectKind::Slices).await {
-            Ok(slices) if slices.0.values().any(|nodes| !nodes.is_empty()) => (ObjectKind::Slices, slices),
+        let (kind, (endpoints, version)) = match self.service.list(ObjectKind::Slices).await {
+            Ok(slices) if has_addresses(&slices.0) => (ObjectKind::Slices, slices),
             // No EndpointSlice has an address, so try Endpoints. Either this is the first pod, and the watch will report the
             // slices later. Or the service has only Endpoints, which the service account may not be allowed to read.
-            Ok(slices) => match self.server.list(ObjectKind::Endpoints).await {
-                Ok(endpoints) if endpoints.0.values().any(|nodes| !nodes.is_empty()) => {
-                    (ObjectKind::Endpoints, endpoints)
-                }
+            Ok(slices) => match self.service.list(ObjectKind::Endpoints).await {
+                Ok(endpoints) if has_addresses(&endpoints.0) => (ObjectKind::Endpoints, endpoints),
                 endpoints => {
-                    self.why_empty = Some(self.server.naming.explain_empty(endpoints.err()));
+                    self.why_empty = Some(self.service.explain_empty(endpoints.err()));
                     (ObjectKind::Slices, slices)
                 }
             },
             // Kubernetes before 1.21 has only Endpoints, and the account may be allowed to read only those.
             Err(ListError::Denied(why)) => {
                 self.remark = format!("the EndpointSlices are not to be had: {why}");
-                (ObjectKind::Endpoints, self.server.list(ObjectKind::Endpoints).await?)
+                (ObjectKind::Endpoints, self.service.list(ObjectKind::Endpoints).await?)
             }
             Err(ListError::Other(why)) => return Err(why),
         };
         self.kind = kind;
-        let nodes = self.server.naming.node_names(&endpoints);
+        let nodes = self.service.node_names(&endpoints);
         self.start_watch(kind, endpoints, version);
         Ok(nodes)
     }
@@ -146,9 +134,9 @@ impl K8s {
             watch.abort();
         }
         *self.watched.borrow_mut() = None;
-        let (server, watched, handle) = (self.server.clone(), self.watched.clone(), self.handle.clone());
+        let (service, watched, handle) = (self.service.clone(), self.watched.clone(), self.handle.clone());
         self.watch = Some(platform::task::spawn_local(async move {
-            let why = server.watch(kind, endpoints, version, &watched, &handle).await;
+            let why = service.watch(kind, endpoints, version, &watched, &handle).await;
             *watched.borrow_mut() = None;
             tracing::debug!("the watch has ended, the next round reads a new list: {why}");
         }));
@@ -178,14 +166,23 @@ impl From<ListError> for String {
     }
 }
 
-impl ApiServer {
+impl Service {
+    fn server_url(&self) -> &str {
+        self.settings.apiserver.trim_end_matches('/')
+    }
+
+    fn slices_path(&self) -> String {
+        let K8sDiscovery { namespace, service_name, .. } = &self.settings;
+        format!(
+            "/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?labelSelector=kubernetes.io/service-name%3D{service_name}"
+        )
+    }
+
     /// Returns the endpoints, and the resource version for a watch that continues from here.
     async fn list(&self, kind: ObjectKind) -> Result<(Endpoints, String), ListError> {
-        let ServiceNaming { namespace, service, .. } = &self.naming;
+        let K8sDiscovery { namespace, service_name: service, .. } = &self.settings;
         let path = match kind {
-            ObjectKind::Slices => format!(
-                "/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?labelSelector=kubernetes.io/service-name%3D{service}"
-            ),
+            ObjectKind::Slices => self.slices_path(),
             // Get the object by its name: the account may have no permission to list.
             ObjectKind::Endpoints => format!("/api/v1/namespaces/{namespace}/endpoints/{service}"),
         };
@@ -207,8 +204,7 @@ impl ApiServer {
             ObjectKind::Slices => json_array(&document["items"]),
             ObjectKind::Endpoints => std::slice::from_ref(&document),
         };
-        let endpoints =
-            objects.iter().map(|object| (object_name(object), self.naming.endpoints(kind, object))).collect();
+        let endpoints = objects.iter().map(|object| (object_name(object), self.endpoints(kind, object))).collect();
         Ok((endpoints, version))
     }
 
@@ -221,15 +217,13 @@ impl ApiServer {
         watched: &RefCell<Option<Endpoints>>,
         handle: &DiscoveryHandle,
     ) -> String {
-        let ServiceNaming { namespace, service, .. } = &self.naming;
+        let K8sDiscovery { namespace, service_name: service, .. } = &self.settings;
         loop {
             // A proxy may end every watch at once: do not repeat it without a pause.
             tokio::time::sleep(WATCH_PAUSE).await;
             let rest = format!("&watch=true&resourceVersion={version}&timeoutSeconds={WATCH_SECS}");
             let path = match kind {
-                ObjectKind::Slices => format!(
-                    "/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?labelSelector=kubernetes.io/service-name%3D{service}{rest}"
-                ),
+                ObjectKind::Slices => self.slices_path() + &rest,
                 ObjectKind::Endpoints => {
                     format!("/api/v1/namespaces/{namespace}/endpoints?fieldSelector=metadata.name%3D{service}{rest}")
                 }
@@ -256,7 +250,7 @@ impl ApiServer {
                     let object = &event["object"];
                     match event["type"].as_str() {
                         Some("ADDED" | "MODIFIED") => {
-                            endpoints.insert(object_name(object), self.naming.endpoints(kind, object));
+                            endpoints.insert(object_name(object), self.endpoints(kind, object));
                         }
                         Some("DELETED") => drop(endpoints.remove(&object_name(object))),
                         Some("BOOKMARK") => {}
@@ -276,8 +270,8 @@ impl ApiServer {
     }
 
     async fn get(&self, path: &str, limit: Duration) -> Result<http::Response, String> {
-        let client = http::Client::new(&self.url, &tls_files())?;
-        let url = format!("{}{path}", self.url);
+        let client = http::Client::new(self.server_url(), &tls_files())?;
+        let url = format!("{}{path}", self.server_url());
         let mut request = client.get(&url).timeout(limit).header("accept", "application/json");
         // Read the token for each request, because Kubernetes renews it.
         if let Ok(token) = std::fs::read_to_string(Path::new(ACCOUNT).join("token")) {
@@ -287,12 +281,10 @@ impl ApiServer {
         let answer = tokio::time::timeout(LIST_LIMIT, request.send()).await;
         answer.map_err(|_| "no answer in time")?
     }
-}
 
-impl ServiceNaming {
     /// Explains why a service has no EndpointSlices. `failure` is the error of the query for its Endpoints, if any.
     fn explain_empty(&self, failure: Option<ListError>) -> String {
-        let service = format!("{}/{}", self.namespace, self.service);
+        let service = format!("{}/{}", self.settings.namespace, self.settings.service_name);
         match failure.map(String::from) {
             None => format!("the service {service} has no addresses: its selector matches no pod"),
             Some(why) => format!(
@@ -347,8 +339,8 @@ impl ServiceNaming {
     }
 
     fn node_name(&self, address: &str, hostname: Option<&str>) -> Option<String> {
-        let ServiceNaming { app, suffix, namespace, service, .. } = self;
-        let host = match self.kind {
+        let K8sDiscovery { app_name: app, suffix, namespace, service_name: service, .. } = &self.settings;
+        let host = match self.settings.address_type {
             AddressType::Ip => address.to_owned(),
             AddressType::Dns => {
                 let dashed = address.replace(['.', ':'], "-");
@@ -365,6 +357,10 @@ impl ServiceNaming {
         };
         (!address.is_empty()).then(|| format!("{app}@{host}"))
     }
+}
+
+fn has_addresses(endpoints: &Endpoints) -> bool {
+    endpoints.values().any(|nodes| !nodes.is_empty())
 }
 
 fn object_name(object: &Value) -> String {
@@ -387,18 +383,19 @@ mod tests {
 
     use super::*;
 
-    fn naming(kind: AddressType, suffix: &str) -> ServiceNaming {
-        ServiceNaming {
-            app: "emqx".into(),
-            kind,
+    fn naming(address_type: AddressType, suffix: &str) -> Service {
+        let settings = K8sDiscovery {
+            apiserver: String::new(),
+            app_name: "emqx".into(),
+            address_type,
             suffix: suffix.into(),
             namespace: "default".into(),
-            service: "mq".into(),
-            ipv6: false,
-        }
+            service_name: "mq".into(),
+        };
+        Service { settings, ipv6: false }
     }
 
-    fn names_of(naming: &ServiceNaming, kind: ObjectKind, objects: &[&Value]) -> Vec<String> {
+    fn names_of(naming: &Service, kind: ObjectKind, objects: &[&Value]) -> Vec<String> {
         let endpoints = objects.iter().enumerate().map(|(n, object)| (n.to_string(), naming.endpoints(kind, object)));
         naming.node_names(&endpoints.collect())
     }
@@ -432,7 +429,7 @@ mod tests {
             let expected: Vec<String> = hosts.iter().map(|host| format!("emqx@{host}")).collect();
             assert_eq!(names_of(&naming, ObjectKind::Slices, objects), expected, "{ipv6}");
         }
-        naming.kind = AddressType::Dns;
+        naming.settings.address_type = AddressType::Dns;
         assert_eq!(names_of(&naming, ObjectKind::Slices, &both)[0], "emqx@10-0-0-1");
     }
 

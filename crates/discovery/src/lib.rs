@@ -1,5 +1,5 @@
 //! Automatic discovery: in each round a strategy returns node names, these nodes are asked for their clusters, and this node
-//! joins the oldest one. [`cluster::discovery`] has the rules for the decision; each strategy has its own file.
+//! joins the oldest one. [`cluster::discovery`] has the rules for the decision; each strategy that asks somebody has its own file.
 //!
 //! Discovery never removes a member, even if its name disappears from the results.
 
@@ -14,8 +14,8 @@ mod node;
 mod one_sided;
 mod own_name;
 mod round;
-mod seeds;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -33,7 +33,6 @@ use k8s::K8s;
 use mcast::Mcast;
 use one_sided::{AwaitedNodes, Finders, Outsider};
 use round::{AloneReason, CandidateOutcome, CandidateReply, RoundResult};
-use seeds::StaticSeeds;
 
 pub use answer::{DiscoveryAnswer, DiscoveryCandidate};
 pub use node::{Node, NodeState};
@@ -131,7 +130,8 @@ impl DiscoveryHandle {
 
 /// Method of finding node names (`cluster.discovery`).
 enum Strategy {
-    Static(StaticSeeds),
+    /// The names of `cluster.static.seeds`.
+    Static(Vec<String>),
     Mcast(Box<Mcast>),
     Dns(Dns),
     Etcd(Box<Etcd>),
@@ -147,47 +147,20 @@ impl Strategy {
     ) -> Option<Strategy> {
         Some(match &settings.discovery {
             Discovery::Manual => return None,
-            Discovery::Static(config::StaticDiscovery { seeds }) => Strategy::Static(StaticSeeds::new(seeds)),
-            Discovery::Mcast(config::McastDiscovery { addr, ports, iface, ttl, looped }) => {
-                let config =
-                    mcast::Config { group: *addr, ports: ports.clone(), iface: *iface, ttl: *ttl, looped: *looped };
+            Discovery::Static(listed) => Strategy::Static(listed.seeds.clone()),
+            Discovery::Mcast(mcast) => {
                 let codec =
                     datagram::Codec { node: own.clone(), cluster: settings.name.clone(), cookies: cookies.to_vec() };
-                Strategy::Mcast(Box::new(Mcast::new(config, codec)))
+                Strategy::Mcast(Box::new(Mcast::new(mcast.clone(), codec)))
             }
-            Discovery::Dns(config::DnsDiscovery { name, app, records }) => Strategy::Dns(Dns::new(name, app, *records)),
-            Discovery::Etcd(config::EtcdDiscovery { servers, prefix, node_ttl, version, login, ssl }) => {
-                Strategy::Etcd(Box::new(Etcd::new(etcd::Config {
-                    servers: servers.clone(),
-                    prefix: prefix.clone(),
-                    cluster: settings.name.clone(),
-                    node: own.to_string(),
-                    node_ttl: *node_ttl,
-                    version: *version,
-                    login: login.clone(),
-                    ssl: ssl.clone(),
-                })))
-            }
-            Discovery::K8s(config::K8sDiscovery {
-                apiserver,
-                service_name,
-                address_type,
-                app_name,
-                namespace,
-                suffix,
-            }) => {
-                let naming = k8s::ServiceNaming {
-                    app: app_name.clone(),
-                    kind: *address_type,
-                    suffix: suffix.clone(),
-                    namespace: namespace.clone(),
-                    service: service_name.clone(),
-                    ipv6: match own.host().parse::<std::net::IpAddr>() {
-                        Ok(address) => address.is_ipv6(),
-                        Err(_) => settings.proto_dist == ProtoDist::Inet6Tcp,
-                    },
+            Discovery::Dns(dns) => Strategy::Dns(Dns::new(dns.clone())),
+            Discovery::Etcd(etcd) => Strategy::Etcd(Box::new(Etcd::new(etcd, &settings.name, own.as_str()))),
+            Discovery::K8s(k8s) => {
+                let ipv6 = match own.host().parse::<std::net::IpAddr>() {
+                    Ok(address) => address.is_ipv6(),
+                    Err(_) => settings.proto_dist == ProtoDist::Inet6Tcp,
                 };
-                Strategy::K8s(Box::new(K8s::new(apiserver, naming, handle.clone())))
+                Strategy::K8s(Box::new(K8s::new(k8s.clone(), ipv6, handle.clone())))
             }
         })
     }
@@ -195,7 +168,8 @@ impl Strategy {
     /// Describes the query for operators.
     fn describe_query(&self) -> String {
         match self {
-            Strategy::Static(seeds) => seeds.describe_query(),
+            Strategy::Static(seeds) if seeds.is_empty() => "cluster.static.seeds, which is empty".into(),
+            Strategy::Static(_) => "cluster.static.seeds".into(),
             Strategy::Mcast(mcast) => mcast.describe_query(),
             Strategy::Dns(dns) => dns.describe_query(),
             Strategy::Etcd(etcd) => etcd.describe_query(),
@@ -206,7 +180,10 @@ impl Strategy {
     /// Returns the names that the strategy finds, or an error text for operators. The names are not checked yet.
     async fn discover_nodes(&mut self) -> Result<Vec<String>, String> {
         match self {
-            Strategy::Static(seeds) => Ok(seeds.discover_nodes()),
+            Strategy::Static(seeds) => {
+                let mut seen = BTreeSet::new();
+                Ok(seeds.iter().filter(|seed| seen.insert(*seed)).cloned().collect())
+            }
             Strategy::Mcast(mcast) => mcast.discover_nodes().await,
             Strategy::Dns(dns) => dns.discover_nodes().await,
             Strategy::Etcd(etcd) => etcd.discover_nodes().await,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster::NodeName;
+use config::McastDiscovery;
 use parking_lot::Mutex;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::UdpSocket;
@@ -28,19 +29,9 @@ const REMEMBERED_MAX: usize = 256;
 /// node sends PINGs at least every half minute.
 const FOREIGN_LIMIT: Duration = Duration::from_secs(100);
 
-/// The multicast settings.
-pub(super) struct Config {
-    pub group: IpAddr,
-    /// PINGs go to all of these ports. The node listens on the first one that is free.
-    pub ports: Vec<u16>,
-    pub iface: IpAddr,
-    pub ttl: u8,
-    pub looped: bool,
-}
-
-/// The multicast strategy.
+/// The multicast strategy. PINGs go to all ports of the settings; the node listens on the first one that is free.
 pub(super) struct Mcast {
-    config: Config,
+    config: McastDiscovery,
     codec: Arc<Codec>,
     group: Option<JoinedGroup>,
 }
@@ -59,13 +50,13 @@ impl Drop for JoinedGroup {
 }
 
 impl Mcast {
-    pub fn new(config: Config, codec: Codec) -> Self {
+    pub fn new(config: McastDiscovery, codec: Codec) -> Self {
         Self { config, codec: Arc::new(codec), group: None }
     }
 
     pub fn describe_query(&self) -> String {
         let ports: Vec<String> = self.config.ports.iter().map(u16::to_string).collect();
-        format!("the multicast group {} (UDP {})", self.config.group, ports.join(", "))
+        format!("the multicast group {} (UDP {})", self.config.addr, ports.join(", "))
     }
 
     /// Sends PINGs and returns the names of all nodes that answer them, or send PINGs themselves.
@@ -82,7 +73,7 @@ impl Mcast {
         let mut sent = Err("cluster.mcast.ports names no port".to_owned());
         for _ in 0..PINGS {
             for port in &self.config.ports {
-                let to = SocketAddr::new(self.config.group, *port);
+                let to = SocketAddr::new(self.config.addr, *port);
                 let outcome = group.socket.send_to(&ping, to).await;
                 let outcome = outcome.map(|_| ()).map_err(|e| format!("cannot send to {to}: {e}"));
                 // One port that works is enough.
@@ -121,10 +112,10 @@ impl Mcast {
         for port in &self.config.ports {
             match bind(&self.config, *port) {
                 Ok(socket) => {
-                    tracing::info!(group = %self.config.group, port, "in the multicast group");
+                    tracing::info!(group = %self.config.addr, port, "in the multicast group");
                     let socket = Arc::new(socket);
                     let received = Arc::new(Mutex::new(HeardNodes::default()));
-                    let receiving = receive(socket.clone(), self.codec.clone(), received.clone(), self.config.group);
+                    let receiving = receive(socket.clone(), self.codec.clone(), received.clone(), self.config.addr);
                     let receiving = platform::task::spawn_local(receiving);
                     return Ok(JoinedGroup { socket, received, receiving });
                 }
@@ -134,7 +125,7 @@ impl Mcast {
                 Err(e) => {
                     why = format!(
                         "cannot enter the group {} on {} with UDP port {port}: {e}",
-                        self.config.group, self.config.iface
+                        self.config.addr, self.config.iface
                     );
                 }
             }
@@ -143,8 +134,8 @@ impl Mcast {
     }
 }
 
-fn bind(config: &Config, port: u16) -> io::Result<UdpSocket> {
-    let any: IpAddr = match config.group {
+fn bind(config: &McastDiscovery, port: u16) -> io::Result<UdpSocket> {
+    let any: IpAddr = match config.addr {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
@@ -169,8 +160,8 @@ fn bind(config: &Config, port: u16) -> io::Result<UdpSocket> {
 
 /// Joins the multicast group, even if the socket has joined before: an interface that was down has lost its membership, and
 /// network switches forget a member that does not repeat its join.
-fn join(socket: &Socket, config: &Config) -> io::Result<()> {
-    match (config.group, config.iface) {
+fn join(socket: &Socket, config: &McastDiscovery) -> io::Result<()> {
+    match (config.addr, config.iface) {
         (IpAddr::V4(group), IpAddr::V4(iface)) => {
             let _ = socket.leave_multicast_v4(&group, &iface);
             socket.join_multicast_v4(&group, &iface)?;

@@ -63,7 +63,11 @@ async fn matches(stored: &[u8], password: &[u8]) -> Result<bool, Fault> {
         "SSHA384" => (digest::<Sha384>, true),
         "SHA512" => (digest::<Sha512>, false),
         "SSHA512" => (digest::<Sha512>, true),
-        _ => return Err(Fault::BadAnswer(format!("the password hash in the entry has the scheme {shown}, which is not supported"))),
+        _ => {
+            return Err(Fault::BadAnswer(format!(
+                "the password hash in the entry has the scheme {shown}, which is not supported"
+            )));
+        }
     };
     let hash = STANDARD
         .decode(hash.trim())

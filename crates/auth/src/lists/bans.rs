@@ -251,19 +251,9 @@ impl Lists {
         self.bans.indexes.get(tenant.unwrap_or_default()).map_or(0, |index| index.patterns.len())
     }
 
-    /// Returns a ban of the client's stored id, user name or address at `now` (seconds since 1970).
+    /// Returns a ban of the client's stored id, user name or address at `now` (seconds since 1970). While the stored id is unknown,
+    /// only the platform's bans of user names and addresses count.
     pub(crate) fn ban_of(
-        &self,
-        client_id: &str,
-        username: Option<&str>,
-        peer: IpAddr,
-        now: u64,
-    ) -> Option<(Kind, &Ban)> {
-        self.ban_of_login(Some(client_id), username, peer, now)
-    }
-
-    /// Like [`Lists::ban_of`]. While the stored id is unknown, only the platform's bans of user names and addresses count.
-    pub(crate) fn ban_of_login(
         &self,
         stored_id: Option<&str>,
         username: Option<&str>,
@@ -298,12 +288,6 @@ impl Lists {
     pub fn is_client_id_banned(&self, client_id: &str, now: u64) -> bool {
         self.bans.len() > 0
             && self.bans.of_names(tenant::of(client_id), Some(tenant::device_name(client_id)), None, now).is_some()
-    }
-
-    /// Returns the number of the platform's bans with a regular expression.
-    #[cfg(test)]
-    pub(super) fn count_ban_patterns(&self) -> usize {
-        self.bans.indexes.get("").map_or(0, |index| index.patterns.len())
     }
 
     /// Returns the bans that are in force at `now` (seconds since 1970).

@@ -32,12 +32,13 @@ fn a_ban_ends_on_time_and_applies_to_every_form_of_an_address() {
     let ban = Ban { by: "x".into(), reason: String::new(), at: 1, until: Some(10), ..Ban::default() };
     put(&mut lists, &Ban::key(Kind::PeerHost, "::ffff:10.0.0.1"), &ban);
     let ip: IpAddr = "10.0.0.1".parse().expect("an address");
-    assert_eq!(lists.ban_of("a", None, ip, 9), Some((Kind::PeerHost, &ban)));
-    assert_eq!(lists.ban_of("a", None, ip, 10), None);
+    assert_eq!(lists.ban_of(Some("a"), None, ip, 9), Some((Kind::PeerHost, &ban)));
+    assert_eq!(lists.ban_of(Some("a"), None, ip, 10), None);
     assert_eq!(lists.expired_bans(10).len(), 1);
     let change = put(&mut lists, &Ban::key(Kind::Username, "joe"), &ban);
     assert_eq!(change, Some(ListChange::Banned(Kind::Username, "joe".into())));
-    let is_banned = |lists: &Lists| lists.ban_of("a", Some("joe"), "::1".parse().expect("an address"), 2).is_some();
+    let is_banned =
+        |lists: &Lists| lists.ban_of(Some("a"), Some("joe"), "::1".parse().expect("an address"), 2).is_some();
     assert!(is_banned(&lists));
     lists.apply(&Ban::key(Kind::Username, "joe"), None);
     assert!(!is_banned(&lists));
@@ -147,13 +148,15 @@ fn networks_and_patterns_ban_many_clients_until_their_ban_ends() {
     ];
     for (id, username, address, expected) in clients {
         let ip: IpAddr = address.parse().expect("an address");
-        assert_eq!(lists.ban_of(id, username, ip, 9).map(|(kind, _)| kind), expected, "{id} {address}");
-        assert_eq!(lists.ban_of(id, username, ip, 10), None);
+        assert_eq!(lists.ban_of(Some(id), username, ip, 9).map(|(kind, _)| kind), expected, "{id} {address}");
+        assert_eq!(lists.ban_of(Some(id), username, ip, 10), None);
         let kicks = |(kind, who): &(Kind, &str)| BanTarget::parse(*kind, who).expect(who).matches(id, username, ip);
         assert_eq!(bans.iter().find(|ban| kicks(ban)).map(|(kind, _)| *kind), expected, "{id} {address}");
     }
     lists.expired_bans(10).iter().for_each(|key| drop(lists.apply(key, None)));
-    assert!(clients.iter().all(|(id, name, ip, _)| lists.ban_of(id, *name, ip.parse().expect("an IP"), 1).is_none()));
+    assert!(
+        clients.iter().all(|(id, name, ip, _)| lists.ban_of(Some(id), *name, ip.parse().expect("an IP"), 1).is_none())
+    );
     for (kind, who) in
         [(Kind::PeerHostNet, "10.0.0.0/33"), (Kind::ClientIdRe, "("), (Kind::ClientIdRe, ""), (Kind::All, "a")]
     {
@@ -263,10 +266,10 @@ fn a_ban_of_a_tenant_stays_inside_it_and_one_of_a_plain_client_id_stays_outside(
             let (mut lists, name) = (Lists::default(), format!("{prefix}{name}"));
             put(&mut lists, &Ban::key(kind, &name), &ban);
             let (ids, target) = (["d", "$tenants/acme/d", "$tenants/bolt/d"], BanTarget::parse(kind, &name).unwrap());
-            assert_eq!(ids.map(|id| lists.ban_of(id, Some("u"), ip, 2).is_some()), expected, "{name}");
+            assert_eq!(ids.map(|id| lists.ban_of(Some(id), Some("u"), ip, 2).is_some()), expected, "{name}");
             assert_eq!(ids.map(|id| target.matches(id, Some("u"), ip)), expected, "{name}");
             lists.apply(&Ban::key(kind, &name), None);
-            assert_eq!((lists.count(), lists.count_ban_patterns()), (0, 0));
+            assert_eq!((lists.count(), lists.ban_pattern_count_of(None)), (0, 0));
         }
     }
 }

@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::{ALIVE2, ALIVE2_ANSWER, ALIVE2_LONG_ANSWER, NAMES, PORT_PLEASE2, PORT2};
+use crate::datagram::split_length_prefixed;
 
 /// Maximum number of simultaneous connections.
 const CONNECTIONS_MAX: usize = 512;
@@ -150,11 +151,6 @@ fn parse_alive_request(bytes: &[u8]) -> Option<(Vec<u8>, RegisteredNode)> {
     let is_name = (1..=255).contains(&name.len()) && name.iter().all(|b| b.is_ascii_graphic());
     let entry = RegisteredNode { port: u16::from_be_bytes(*port), kind: *kind, extra: extra.to_vec(), serial: 0 };
     is_name.then(|| (name.to_vec(), entry))
-}
-
-fn split_length_prefixed(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (length, rest) = bytes.split_first_chunk::<2>()?;
-    rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))
 }
 
 #[cfg(test)]

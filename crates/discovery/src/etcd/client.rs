@@ -29,11 +29,8 @@ pub(super) struct Client {
     token: RefCell<Option<String>>,
 }
 
-/// Body of a request.
-pub(super) enum Body<'a> {
-    None,
-    Form(&'a [(&'a str, &'a str)]),
-}
+/// The fields of a form. A request without fields has no body.
+type Form<'a> = &'a [(&'a str, &'a str)];
 
 impl Client {
     pub fn new(servers: Vec<String>, login: Option<(String, Secret)>, ssl: ClientTls) -> Client {
@@ -47,7 +44,7 @@ impl Client {
 
     /// True if the servers have API v3 with locks (etcd 3.4 and later).
     pub async fn has_v3(&self) -> Result<bool, String> {
-        let response = self.send(Method::GET, "/version", Body::None).await;
+        let response = self.send(Method::GET, "/version", &[]).await;
         let version = response.as_ref().ok().and_then(|(_, answer)| answer["etcdserver"].as_str());
         let Some(version) = version else {
             // Some servers offer only gRPC on this port.
@@ -64,7 +61,7 @@ impl Client {
     }
 
     /// Sends a request with API v2, and returns the status and the JSON document. Each request carries the credentials.
-    pub async fn request_v2(&self, method: Method, path: &str, form: Body<'_>) -> Result<(StatusCode, Value), String> {
+    pub async fn request_v2(&self, method: Method, path: &str, form: Form<'_>) -> Result<(StatusCode, Value), String> {
         self.send(method, &format!("/v2/keys/{path}"), form).await
     }
 
@@ -157,9 +154,9 @@ impl Client {
         Err(failures.join("; "))
     }
 
-    async fn send(&self, method: Method, path: &str, body: Body<'_>) -> Result<(StatusCode, Value), String> {
+    async fn send(&self, method: Method, path: &str, form: Form<'_>) -> Result<(StatusCode, Value), String> {
         self.try_each_server(async |server| {
-            let (status, answer) = self.send_to(server, &method, path, &body).await?;
+            let (status, answer) = self.send_to(server, &method, path, form).await?;
             let words = answer["message"].as_str().or(answer["error"].as_str()).unwrap_or_default();
             // An etcd server that is cut off from its cluster, or is a learner, answers with these errors.
             if status.is_server_error() || words.contains("learner") {
@@ -175,19 +172,14 @@ impl Client {
         server: &str,
         method: &Method,
         path: &str,
-        body: &Body<'_>,
+        form: Form<'_>,
     ) -> Result<(StatusCode, Value), String> {
         // Create a new client for each request: the certificate files may have changed.
         let client = http::Client::new(server, &self.ssl)?;
         let mut request = client.request(method.clone(), &format!("{server}{path}")).timeout(ANSWER_LIMIT);
-        match body {
-            Body::None => {}
-            Body::Form(fields) => {
-                let text: Vec<String> =
-                    fields.iter().map(|(name, value)| format!("{name}={}", form_escape(value))).collect();
-                let kind = "application/x-www-form-urlencoded";
-                request = request.header("content-type", kind).body(text.join("&"));
-            }
+        if !form.is_empty() {
+            let text = Vec::from_iter(form.iter().map(|(name, value)| format!("{name}={}", form_escape(value))));
+            request = request.header("content-type", "application/x-www-form-urlencoded").body(text.join("&"));
         }
         if let Some((name, password)) = self.login.as_ref().filter(|_| path.starts_with("/v2/")) {
             request = request.basic_auth(name, password.reveal());

@@ -13,7 +13,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use config::{ClientTls, EtcdVersion, Secret};
+use config::{EtcdDiscovery, EtcdVersion};
 
 use client::Client;
 
@@ -21,18 +21,6 @@ use client::Client;
 const LOCK_TTL: Duration = Duration::from_secs(30);
 /// Time to wait for the lock before the round fails.
 const LOCK_WAIT: Duration = Duration::from_secs(if cfg!(test) { 2 } else { 10 });
-
-/// The settings `cluster.etcd.*`.
-pub(super) struct Config {
-    pub servers: Vec<String>,
-    pub prefix: String,
-    pub cluster: String,
-    pub node: String,
-    pub node_ttl: Duration,
-    pub version: EtcdVersion,
-    pub login: Option<(String, Secret)>,
-    pub ssl: ClientTls,
-}
 
 /// Version of the API that is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +34,7 @@ pub(super) struct Etcd {
     client: Rc<Client>,
     keys: Keys,
     ttl_secs: u64,
-    version: EtcdVersion,
+    /// `None` until the servers have told their version.
     api: Option<Api>,
     lock: Option<Lock>,
     registration: Option<Registration>,
@@ -76,14 +64,17 @@ struct Registration {
 }
 
 impl Etcd {
-    pub fn new(config: Config) -> Etcd {
+    pub fn new(config: &EtcdDiscovery, cluster: &str, node: &str) -> Etcd {
         Etcd {
-            client: Rc::new(Client::new(config.servers, config.login, config.ssl)),
-            keys: Keys { base: format!("{}/{}", config.prefix.trim_matches('/'), config.cluster), node: config.node },
+            client: Rc::new(Client::new(config.servers.clone(), config.login.clone(), config.ssl.clone())),
+            keys: Keys { base: format!("{}/{cluster}", config.prefix.trim_matches('/')), node: node.to_owned() },
             // etcd grants leases in whole seconds, and none shorter than two.
             ttl_secs: config.node_ttl.as_secs().max(2),
-            version: config.version,
-            api: None,
+            api: match config.version {
+                EtcdVersion::V2 => Some(Api::V2),
+                EtcdVersion::V3 => Some(Api::V3),
+                EtcdVersion::Auto => None,
+            },
             lock: None,
             registration: None,
             remark: String::new(),
@@ -91,10 +82,10 @@ impl Etcd {
     }
 
     pub fn describe_query(&self) -> String {
-        let api = match (self.api, self.version) {
-            (Some(Api::V3), _) | (None, EtcdVersion::V3) => " v3",
-            (Some(Api::V2), _) | (None, EtcdVersion::V2) => " v2",
-            (None, EtcdVersion::Auto) => "",
+        let api = match self.api {
+            Some(Api::V3) => " v3",
+            Some(Api::V2) => " v2",
+            None => "",
         };
         format!("etcd{api} at {} for {}/nodes", self.client.server_list_text(), self.keys.base)
     }
@@ -102,7 +93,10 @@ impl Etcd {
     /// Takes the lock and lists the nodes. [`Etcd::finish_round`] releases the lock.
     pub async fn discover_nodes(&mut self) -> Result<Vec<String>, String> {
         self.remark.clear();
-        let api = self.detect_api_version().await?;
+        let api = match self.api {
+            Some(api) => api,
+            None => *self.api.insert(if self.client.has_v3().await? { Api::V3 } else { Api::V2 }),
+        };
         let lock = match api {
             Api::V2 => v2::lock(&self.client, &self.keys).await.map(|()| Lock::V2),
             Api::V3 => v3::lock(&self.client, &self.keys).await.map(Lock::V3),
@@ -112,23 +106,6 @@ impl Etcd {
             Api::V2 => v2::list_nodes(&self.client, &self.keys).await,
             Api::V3 => v3::list_nodes(&self.client, &self.keys).await,
         }
-    }
-
-    async fn detect_api_version(&mut self) -> Result<Api, String> {
-        let api = match (self.api, self.version) {
-            (Some(api), _) => api,
-            (None, EtcdVersion::V2) => Api::V2,
-            (None, EtcdVersion::V3) => Api::V3,
-            (None, EtcdVersion::Auto) => {
-                if self.client.has_v3().await? {
-                    Api::V3
-                } else {
-                    Api::V2
-                }
-            }
-        };
-        self.api = Some(api);
-        Ok(api)
     }
 
     /// Registers this node and releases the lock.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::http::{StatusCode, Uri};
+use config::{ClientTls, Secret};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::service::service_fn;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyper::{Method, StatusCode};
 use serde_json::Value;
 
-use super::client::{Body, Client};
+use super::client::Client;
 use super::{Keys, LOCK_TTL, LOCK_WAIT};
 
 /// Pause between attempts to take a lock that another node holds.
@@ -18,11 +18,11 @@ pub(super) async fn lock(client: &Client, keys: &Keys) -> Result<(), String> {
     let own = [("ttl", ttl.as_str()), ("prevValue", &keys.node), ("value", &keys.node)];
     let end = tokio::time::Instant::now() + LOCK_WAIT;
     loop {
-        let (status, answer) = client.request_v2(Method::PUT, &keys.lock_key(), Body::Form(&free)).await?;
+        let (status, answer) = client.request_v2(Method::PUT, &keys.lock_key(), &free).await?;
         if status != StatusCode::PRECONDITION_FAILED {
             return check_status(status, &answer);
         }
-        let (status, answer) = client.request_v2(Method::PUT, &keys.lock_key(), Body::Form(&own)).await?;
+        let (status, answer) = client.request_v2(Method::PUT, &keys.lock_key(), &own).await?;
         if status.is_success() {
             return Ok(());
         }
@@ -36,13 +36,13 @@ pub(super) async fn lock(client: &Client, keys: &Keys) -> Result<(), String> {
 
 pub(super) async fn unlock(client: &Client, keys: &Keys) -> Result<(), String> {
     let path = format!("{}?prevExist=true&prevValue={}", keys.lock_key(), keys.node);
-    check_deleted(client.request_v2(Method::DELETE, &path, Body::None).await?)
+    check_deleted(client.request_v2(Method::DELETE, &path, &[]).await?)
 }
 
 /// Returns the names of the registered nodes: the last parts of the keys.
 pub(super) async fn list_nodes(client: &Client, keys: &Keys) -> Result<Vec<String>, String> {
     let path = format!("{}?recursive=true", keys.nodes_prefix().trim_end_matches('/'));
-    let (status, answer) = client.request_v2(Method::GET, &path, Body::None).await?;
+    let (status, answer) = client.request_v2(Method::GET, &path, &[]).await?;
     if status == StatusCode::NOT_FOUND {
         // No node has ever registered.
         return Ok(Vec::new());
@@ -56,12 +56,12 @@ pub(super) async fn list_nodes(client: &Client, keys: &Keys) -> Result<Vec<Strin
 /// Creates or renews the key of this node.
 pub(super) async fn register(client: &Client, keys: &Keys, ttl_secs: u64) -> Result<(), String> {
     let ttl = ttl_secs.to_string();
-    let (status, answer) = client.request_v2(Method::PUT, &keys.own_node_key(), Body::Form(&[("ttl", &ttl)])).await?;
+    let (status, answer) = client.request_v2(Method::PUT, &keys.own_node_key(), &[("ttl", &ttl)]).await?;
     check_status(status, &answer)
 }
 
 pub(super) async fn deregister(client: &Client, keys: &Keys) -> Result<(), String> {
-    check_deleted(client.request_v2(Method::DELETE, &keys.own_node_key(), Body::None).await?)
+    check_deleted(client.request_v2(Method::DELETE, &keys.own_node_key(), &[]).await?)
 }
 
 fn check_deleted((status, answer): (StatusCode, Value)) -> Result<(), String> {
