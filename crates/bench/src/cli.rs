@@ -334,6 +334,9 @@ fn brokers(m: &ArgMatches) -> Fallible<Vec<Broker>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clients::{await_packets, open};
+    use crate::fleet::ClientSpec;
+    use crate::wire::{Packet, subscribe};
 
     /// Runs each of these loads once. It fails if a message, a topic or a figure is missing.
     fn measure_briefly(only: &str, skip: &str) {
@@ -371,6 +374,21 @@ mod tests {
     #[test]
     fn durable_sessions_are_measured_at_a_small_size() {
         measure_briefly("rate-one,fail-over-leader,size-small,durable/million", "");
+    }
+
+    #[test]
+    fn pub_sends_its_last_message_and_keeps_its_size_with_a_numbered_topic() {
+        let listener = mio::net::TcpListener::bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = listener.local_addr().unwrap();
+        std::thread::spawn(|| relay::serve(listener));
+        let mut subscriber = open(address, &ClientSpec::clean("subscriber".into())).unwrap();
+        subscribe(&mut subscriber.out, Version::V4, 1, &["t/+"], 0);
+        await_packets(&mut subscriber, 1, |packet| matches!(packet, Packet::SubAck { .. })).unwrap();
+        let line = format!("emqx_bench pub -V 4 -h {address} -c 1 -t t/%s -I 1 -L 3 -s 100 --verify");
+        let m = command().try_get_matches_from(line.split(' ')).unwrap();
+        tool("pub", m.subcommand_matches("pub").unwrap()).unwrap();
+        let is_whole = |packet: &Packet<'_>| matches!(packet, Packet::Publish { payload, .. } if payload.len() == 100);
+        await_packets(&mut subscriber, 3, is_whole).unwrap();
     }
 
     #[test]

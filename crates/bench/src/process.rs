@@ -105,26 +105,22 @@ pub fn await_quiet(pids: &[u32]) -> io::Result<()> {
 
 /// Returns the resident memory of a process, in bytes.
 pub fn resident(pid: u32) -> io::Result<u64> {
-    memory(pid, "VmRSS:")
+    bytes_in(&format!("/proc/{pid}/status"), "VmRSS:")
 }
 
 /// Returns the highest resident memory that a process has had, in bytes.
 pub fn resident_peak(pid: u32) -> io::Result<u64> {
-    memory(pid, "VmHWM:")
+    bytes_in(&format!("/proc/{pid}/status"), "VmHWM:")
 }
 
 /// Returns the resident memory of a process without mapped files, in bytes.
 pub fn anonymous(pid: u32) -> io::Result<u64> {
-    memory(pid, "RssAnon:")
+    bytes_in(&format!("/proc/{pid}/status"), "RssAnon:")
 }
 
 /// Returns the bytes of the kernel's objects on this host: sockets, their files and epoll entries, and much else.
 pub fn kernel_objects() -> io::Result<u64> {
     bytes_in("/proc/meminfo", "Slab:")
-}
-
-fn memory(pid: u32, key: &str) -> io::Result<u64> {
-    bytes_in(&format!("/proc/{pid}/status"), key)
 }
 
 fn bytes_in(file: &str, key: &str) -> io::Result<u64> {
@@ -144,18 +140,15 @@ pub fn received(pids: &[u32]) -> Fallible<u64> {
 
 /// Returns the process that listens on a TCP port of this host, if this user may inspect it.
 pub fn listener(port: u16) -> Option<u32> {
-    let mut inodes = Vec::new();
-    for table in ["/proc/net/tcp", "/proc/net/tcp6"] {
-        let text = fs::read_to_string(table).unwrap_or_default();
-        for line in text.lines().skip(1) {
-            let mut fields = line.split_whitespace().skip(1);
-            let (local, state) = (fields.next()?, fields.nth(1)?);
-            let listens = local.rsplit_once(':').and_then(|(_, p)| u16::from_str_radix(p, 16).ok());
-            if state == "0A" && listens == Some(port) {
-                inodes.extend(fields.nth(5).map(|inode| format!("socket:[{inode}]")));
-            }
-        }
-    }
+    let tables =
+        ["/proc/net/tcp", "/proc/net/tcp6"].map(|table| fs::read_to_string(table).unwrap_or_default()).concat();
+    let inode = |line: &str| {
+        let [_, local, _, "0A", _, _, _, _, _, inode, ..] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        local.ends_with(&format!(":{port:04X}")).then(|| format!("socket:[{inode}]"))
+    };
+    let inodes: Vec<String> = tables.lines().filter_map(inode).collect();
     let mut pids = fs::read_dir("/proc").ok()?.filter_map(|e| e.ok()?.file_name().to_str()?.parse::<u32>().ok());
     let owns = |pid: &u32| {
         let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten();

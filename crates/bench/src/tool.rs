@@ -148,7 +148,10 @@ fn unix_nanos() -> u64 {
 }
 
 /// Runs a command until its limits are reached.
-pub fn run(target: Target, plan: Plan<'_>) -> Fallible<()> {
+pub fn run(target: Target, mut plan: Plan<'_>) -> Fallible<()> {
+    if let (Kind::Pub { payload, .. }, true) = (&mut plan.kind, plan.verify) {
+        *payload = Payload::new(payload.len().max(HEADER_BYTES)).blank().to_vec();
+    }
     let mut connections = Connections::new(target)?;
     let mut events = Events::with_capacity(1024);
     let start = Instant::now();
@@ -183,6 +186,8 @@ pub fn run(target: Target, plan: Plan<'_>) -> Fallible<()> {
         }
         let over = clients.plan.time.is_some_and(|time| now - start >= time);
         if over || clients.is_complete() {
+            // The last messages are still in the output buffers.
+            connections.turn(&mut events, Duration::ZERO, &mut clients)?;
             clients.report(seconds + 1, &mut last);
             clients.summary();
             return Ok(());
@@ -234,11 +239,7 @@ impl Clients<'_> {
             }
             Kind::Pub { topic, qos, retain, payload, every, .. } => {
                 let topic = fill(topic, &client.username, &client.client_id, client.number, 0);
-                let mut payload = payload.clone();
-                if self.plan.verify {
-                    payload = Payload::new(payload.len().max(HEADER_BYTES)).blank().to_vec();
-                }
-                client.template = Some(PublishTemplate::new(version, &topic, *qos, *retain, &payload));
+                client.template = Some(PublishTemplate::new(version, &topic, *qos, *retain, payload));
                 if every.is_zero() {
                     self.ready.push(id);
                 } else {
@@ -272,7 +273,7 @@ impl Clients<'_> {
     }
 
     fn publish(&mut self, connections: &mut Connections, id: usize) -> bool {
-        let Kind::Pub { topic, qos, retain, limit, .. } = &self.plan.kind else { return false };
+        let Kind::Pub { topic, qos, retain, payload, limit, .. } = &self.plan.kind else { return false };
         let Some(Some(client)) = self.clients.get_mut(id) else { return false };
         let Some(template) = &client.template else { return false };
         if limit.is_some_and(|limit| self.sent >= limit) {
@@ -281,11 +282,6 @@ impl Clients<'_> {
         let with_number;
         let template = if topic.contains("%s") {
             let topic = fill(topic, &client.username, &client.client_id, client.number, client.sent);
-            let blank = vec![b'a'; HEADER_BYTES];
-            let payload = match &self.plan.kind {
-                Kind::Pub { payload, .. } if !self.plan.verify => payload,
-                _ => &blank,
-            };
             with_number = PublishTemplate::new(connections.version(), &topic, *qos, *retain, payload);
             &with_number
         } else {

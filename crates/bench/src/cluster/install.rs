@@ -23,6 +23,7 @@ pub(super) fn node(broker: &Broker, setup: Setup<'_>, all: &[Daemon], index: usi
     node.write("cert.pem", &rcgen::CertificateParams::new(["localhost".to_owned()])?.self_signed(&key)?.pem())?;
     node.write("key.pem", &key.serialize_pem())?;
     node.write("passwords", &peers::passwords())?;
+    node.write("acl", peers::MOSQUITTO_ACL)?;
 
     let is_emqx = matches!(broker.kind, Kind::FlockMq | Kind::Emqx44);
     let program = if is_emqx { node.home.join("bin/emqx") } else { broker.program.clone() };
@@ -30,16 +31,13 @@ pub(super) fn node(broker: &Broker, setup: Setup<'_>, all: &[Daemon], index: usi
     match broker.kind {
         Kind::FlockMq => ours(broker, setup, node, secret)?,
         Kind::Emqx44 => Installation::open(&broker.program)?.install(node, setup, secret, &mut command)?,
-        Kind::Mosquitto => {
-            node.write("acl", peers::MOSQUITTO_ACL)?;
-            node.write("broker.conf", &peers::mosquitto(node, setup))?;
-        }
+        Kind::Mosquitto => node.write("broker.conf", &peers::mosquitto(node, setup))?,
         Kind::FlashMq => node.write("broker.conf", &peers::flashmq(node, setup))?,
         Kind::Nats => node.write("broker.conf", &peers::nats(node, all))?,
         Kind::Relay => {}
     }
     match broker.kind {
-        Kind::FlockMq | Kind::Emqx44 => command.arg("foreground"),
+        _ if is_emqx => command.arg("foreground"),
         Kind::Relay => command.args(["relay", "-p", &node.ports.plain.to_string()]),
         _ => command.arg("-c").arg(node.home.join("broker.conf")),
     };

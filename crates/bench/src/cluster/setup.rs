@@ -1,4 +1,4 @@
-//! What a load asks of its broker: the nodes, their settings and their cores.
+//! The setup of a broker for a load: its nodes, their settings and their cores.
 
 /// The way in which a broker runs.
 #[derive(Clone, Copy)]

@@ -12,10 +12,11 @@ use crate::blocking::BlockingConnection;
 use crate::cluster::{Cluster, Setup};
 use crate::daemon::{Daemon, retry};
 use crate::load::{Load, Metric, Metrics, RunOptions, higher, label, lower, millis, repeat, table};
+use crate::ports::Ports;
 use crate::series::median;
-use crate::wire::{self, Packet, Version};
+use crate::wire::{self, Connect, Packet, Version};
 use device::Protocol::{self, Coap, Lwm2m, Mqtt, Sn, Stomp};
-use device::{Delivery, Device, PATIENCE, mqtt_connect, number_of};
+use device::{Delivery, Device, PATIENCE, number_of};
 
 /// Messages in a second, of all devices.
 const RATES: [usize; 3] = [500, 5_000, 20_000];
@@ -60,7 +61,7 @@ fn single(options: &RunOptions, cluster: &Cluster, protocol: Protocol) -> Fallib
     let (node, count) = (&cluster.nodes[0], options.count(2_000));
     let address = load(node, protocol, if protocol == Lwm2m { "lwm2m.auto_observe = /3/0" } else { "" })?;
     let mut subscriber =
-        BlockingConnection::open(node.address(), &mqtt_connect("subscriber"), Duration::from_millis(1))?;
+        BlockingConnection::open(node.address(), &Connect::new(Version::V4, "subscriber"), Duration::from_millis(1))?;
     wire::subscribe(&mut subscriber.out, Version::V4, 1, &["up/+"], 0);
     subscriber.flush()?;
     let mut devices = Vec::new();
@@ -109,10 +110,7 @@ fn load(node: &Daemon, protocol: Protocol, more: &str) -> Fallible<SocketAddr> {
         Coap => ("emqx_coap", "coap.bind.udp.1 = @"),
         Lwm2m => ("emqx_lwm2m", "lwm2m.bind.udp.1 = @\nlwm2m.topics.notify = up/%e"),
     };
-    let free = protocol.socket()?;
-    free.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
-    let address = free.local_addr()?.as_socket().ok_or("no free port")?;
-    drop(free);
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, Ports::free()?.plain));
     let text = format!("{}\n{more}\n", settings.replace('@', &address.to_string()));
     node.write(&format!("etc/plugins/{plugin}.conf"), &text)?;
     node.control(&["plugins", "load", plugin])?;

@@ -37,14 +37,6 @@ pub(super) enum Protocol {
     Lwm2m,
 }
 
-impl Protocol {
-    const UDP: [Protocol; 3] = [Protocol::Sn, Protocol::Coap, Protocol::Lwm2m];
-
-    pub fn socket(self) -> Fallible<Socket> {
-        Ok(Socket::new(Domain::IPV4, if Protocol::UDP.contains(&self) { Type::DGRAM } else { Type::STREAM }, None)?)
-    }
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Delivery {
     /// QoS 0, NON, or no receipt.
@@ -67,11 +59,12 @@ pub(super) struct Device {
 impl Device {
     /// Each device has a loopback address of its own.
     pub fn new(protocol: Protocol, number: usize, node: SocketAddr) -> Fallible<Device> {
-        let socket = protocol.socket()?;
+        let is_tcp = matches!(protocol, Protocol::Mqtt | Protocol::Stomp);
+        let socket = Socket::new(Domain::IPV4, if is_tcp { Type::STREAM } else { Type::DGRAM }, None)?;
         socket.bind(&SocketAddr::from((Ipv4Addr::from_bits(0x7F01_0000 + number as u32), 0)).into())?;
         socket.connect(&node.into())?;
         socket.set_read_timeout(Some(PATIENCE))?;
-        if !Protocol::UDP.contains(&protocol) {
+        if is_tcp {
             socket.set_tcp_nodelay(true)?;
         }
         Ok(Device { socket, protocol, name: format!("86{number:013}"), id: 10, handle: Vec::new() })
@@ -176,14 +169,9 @@ pub(super) fn number_of(payload: &[u8]) -> Option<u64> {
     rest.get(..PAYLOAD_BYTES - MARK.len())?.trim_end_matches('.').parse().ok()
 }
 
-pub(super) fn mqtt_connect(client_id: &str) -> Connect<'_> {
-    let version = Version::V4;
-    Connect { keep_alive: 3600, ..Connect::new(version, client_id) }
-}
-
 fn mqtt_login(client_id: &str, filter: &str) -> [Vec<u8>; 2] {
     let [mut connect, mut subscribe] = [Vec::new(), Vec::new()];
-    wire::connect(&mut connect, &mqtt_connect(client_id));
+    wire::connect(&mut connect, &Connect { keep_alive: 3600, ..Connect::new(Version::V4, client_id) });
     wire::subscribe(&mut subscribe, Version::V4, 1, &[filter], 0);
     [connect, subscribe]
 }
