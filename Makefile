@@ -27,12 +27,13 @@ test-all: ## also long tests, servers, real clients and several hosts; CRATE= as
 	@for area in $(or $(sort $(foreach it,$(ONLY),$(firstword $(subst /, ,$(it))))),$(if $(CRATE),rust,test)); do tools/setup.sh $$area; done
 	@tools/test.sh all $(ONLY)
 
-check: ## format, lints, licences, advisories, links of the site, layout; writes nothing
+check: ## format, lints, licences, unused dependencies, advisories, links of the site, layout; writes nothing
 	@tools/setup.sh trial
 	$(CARGO) fmt --all --check
 	tools/clippy.sh -- -D warnings
 	@tools/setup.sh check
 	$(CARGO) deny --locked check licenses bans sources
+	$(CARGO) machete --with-metadata
 	@tools/advisories.sh
 	@tools/pages.sh check
 	git ls-files '*.py' | xargs pyflakes3

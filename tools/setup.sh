@@ -76,15 +76,16 @@ build() {
 # With the OpenSSL of the system, the first build is minutes shorter. It also works without.
 system_openssl() { has_openssl || (apt libssl-dev pkg-config) 2>/dev/null || true; }
 
-deny() {
-	cargo deny --version >/dev/null 2>&1 && return 0
-	if command -v micromamba >/dev/null && (conda deny cargo-deny); then
+# cargo_tool NAME : installs the command `cargo NAME`.
+cargo_tool() {
+	cargo "$1" --version >/dev/null 2>&1 && return 0
+	if command -v micromamba >/dev/null && (conda "$1" "cargo-$1"); then
 		mkdir -p "${CARGO_HOME:-$HOME/.cargo}/bin"
-		cp "$(target_dir)/deny/bin/cargo-deny" "${CARGO_HOME:-$HOME/.cargo}/bin/"
-		cargo deny --version >/dev/null 2>&1 && return 0
+		cp "$(target_dir)/$1/bin/cargo-$1" "${CARGO_HOME:-$HOME/.cargo}/bin/"
+		cargo "$1" --version >/dev/null 2>&1 && return 0
 	fi
-	say "installing cargo-deny (some minutes, once)"
-	quiet "cargo could not install cargo-deny" cargo install cargo-deny --locked --force
+	say "installing cargo-$1 (some minutes, once)"
+	quiet "cargo could not install cargo-$1" cargo install "cargo-$1" --locked --force
 }
 
 clients() {
@@ -341,7 +342,7 @@ first)
 	for c in openssl:openssl pkill:procps xz:xz-utils; do command -v "${c%%:*}" >/dev/null || apt "${c#*:}"; done
 	;;
 sample) clients; browser; lab; postgres ;;
-check) deny; pages; site; apt pyflakes3 ;;
+check) cargo_tool deny; cargo_tool machete; pages; site; apt pyflakes3 ;;
 site) site ;;
 rust | servers | sinks)
 	command -v openssl >/dev/null || apt openssl

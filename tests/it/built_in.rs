@@ -37,11 +37,13 @@ fn a_file_of_users_is_imported_whole_or_not_at_all() {
     node.ctl(&["acl", "add", "_all", "t", "pub", "deny"]).ok();
     let bad = file(node, "bad.csv", b"user_id,password\nann,first\n\nbob,\n");
     node.ctl(&["users", "import", &bad]).has(&format!("{bad}, line 4: password is missing")).fails();
-    let saved =
-        file(node, "saved.csv", b"Password;User ID;is_superuser\r\n\"a;b\";j\xf6rg;WAHR\r\nfirst;ann;FALSCH\r\n");
+    let old = file(node, "old.csv", b"user_id;password\r\nj\xf6rg;first\r\n");
+    node.ctl(&["users", "import", &old]).has("line 2 is not UTF-8 text. Save the file as UTF-8").fails();
+    let saved = "\u{feff}Password;User ID;is_superuser\r\n\"a;b\";jörg;WAHR\r\nfirst;ann;FALSCH\r\n";
+    let saved = file(node, "saved.csv", saved.as_bytes());
     node.ctl(&["users", "import", &saved, "--dry-run"]).has("Would import 2 new users").ok();
     assert_eq!(node.ctl(&["users", "list"]).ok(), "");
-    node.ctl(&["users", "import", &saved]).has("Windows-1252").has("Imported 2 new users").ok();
+    node.ctl(&["users", "import", &saved]).has("Imported 2 new users").ok();
     until("the other node has the users", || other.ctl(&["users", "list"]).ok() == "ann\njörg");
     assert!(may_publish(other, "jörg", "a;b", "t") && !may_publish(other, "ann", "first", "t"));
 

@@ -90,7 +90,8 @@ fn files_go_to_and_from_a_node_by_name_only() {
     for name in ["../copy.json", "/tmp/copy.json", "copy.txt"] {
         assert_eq!(upload(name, "{}"), json!({"message": "bad_filename"}), "{name}");
     }
-    assert_eq!(upload("half.json", &OF_4_4[..90]), json!({"message": "bad_json"}));
+    let half = upload("half.json", &OF_4_4[..90]);
+    assert!(half["message"] == "bad_json" && half["cause"].to_string().contains("it is not JSON"), "{half}");
     assert_eq!(files(&node), ["copy.json", &name]);
 
     let import = |body: Value| call("POST /api/v4/data/import", body);

@@ -53,7 +53,7 @@ fn wrong_arguments_are_explained() {
     node.emqx(&["import-4.4", "/tmp", "/tmp"]).has("There is no /tmp/emqx.conf").fails();
     let conf = node.conf();
     let conf = conf.to_str().expect("text");
-    node.emqx(&["import-4.4", conf]).has("it is a file of settings, and not an export").fails();
+    node.emqx(&["import-4.4", conf]).has("it is not JSON: expected value at line 1").fails();
 }
 
 #[test]

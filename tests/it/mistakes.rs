@@ -86,38 +86,68 @@ fn denials_in_the_notation_of_emqx_5_deny() {
 }
 
 #[test]
-fn each_reader_names_a_file_of_another_product() {
-    let files: [(&[u8], &str); 4] = [
-        (b"\x1f\x8b\x08\0\0\0\0\0\0\x03\xed\xbd", "a backup of EMQX 5"),
-        (b"\0\xb5\0mosquitto db\0\0\0\0\0\0\0\x06", "a database of Mosquitto"),
-        (b"listener 1883\nallow_anonymous false\n", "a configuration of Mosquitto"),
-        (b"joe:$7$101$c2FsdA==$aGFzaA==\n", "a password file of Mosquitto"),
+fn each_reader_refuses_a_file_of_another_product() {
+    let files: [&[u8]; 4] = [
+        b"\x1f\x8b\x08\0\0\0\0\0\0\x03\xed\xbd",
+        b"\0\xb5\0mosquitto db\0\0\0\0\0\0\0\x06",
+        b"listener 1883\nallow_anonymous false\n",
+        b"joe:$7$101$c2FsdA==$aGFzaA==\n",
     ];
     let (mut node, stopped) = (Node::new(), Node::new());
-    node.start();
     let foreign = node.root.join("foreign");
     let path = foreign.to_str().unwrap();
-    for (bytes, name) in files {
+    let keys = "joe:$7$101$c2FsdA==$aGFzaA==\nkind: Secret\nplain:key\n";
+    fs::write(&foreign, keys).unwrap();
+    let conf = node.root.join("etc/plugins/emqx_management.conf");
+    fs::write(&conf, fs::read_to_string(&conf).unwrap() + &format!("\nmanagement.bootstrap_apps_file = {path}\n"))
+        .unwrap();
+    node.start();
+    for (login, status) in [("plain:key", 200), ("joe:$7$101$c2FsdA==$aGFzaA==", 401), ("kind: Secret", 401)] {
+        assert_eq!(send(&node, API, login, "GET /api/v4/nodes", "").status, status, "{login}");
+    }
+    for bytes in files {
         fs::write(&foreign, bytes).unwrap();
-        node.ctl(&["data", "import", path]).has(name).fails();
-        node.ctl(&["users", "import", path]).has(name).fails();
-        stopped.emqx(&["import-4.4", path]).has(name).fails();
-        let text = String::from_utf8_lossy(bytes);
-        let upload = ask(&node, "POST data/file", json!({"filename": "foreign", "file": text}));
-        let posted = send(&node, API, "admin:public", "POST /api/v4/data/import", &text);
-        assert!(upload.to_string().contains(name) && posted.body.contains(name), "{upload} {}", posted.body);
+        let cause = if bytes.starts_with(b"\x1f") { "gzip" } else { "line 1" };
+        node.ctl(&["data", "import", path]).has(cause).fails();
+        node.ctl(&["users", "import", path]).fails();
+        stopped.emqx(&["import-4.4", path]).has("line 1").fails();
+        let upload =
+            ask(&node, "POST data/file", json!({"filename": "a.json", "file": String::from_utf8_lossy(bytes)}));
+        assert!(upload.to_string().contains("line 1"), "{upload}");
         for file in ["etc/emqx.conf", "etc/acl.conf", "etc/plugins/emqx_retainer.conf", "data/loaded_plugins"] {
             let file = stopped.root.join(file);
             let own = fs::read(&file).unwrap_or_default();
             fs::write(&file, bytes).unwrap();
-            let said = stopped.emqx(&["check_conf"]);
-            assert!(!said.has(name).err.contains("UTF-8") && said.code == 1, "{said:?}");
+            stopped.emqx(&["check_conf"]).has("line 1").fails();
             fs::write(&file, own).unwrap();
         }
     }
     fs::write(&foreign, b"\x30\x82\x03\x0d\x30\x82\x01\xf5").unwrap();
     ["certfile", "keyfile"].iter().for_each(|key| stopped.set(&format!("listener.ssl.external.{key}"), path));
-    stopped.emqx(&["check_conf"]).has("DER or PKCS #12").fails();
+    stopped.emqx(&["check_conf"]).has("PEM").fails();
+}
+
+#[test]
+fn a_file_in_another_encoding_stops_the_start() {
+    let node = Node::new();
+    let conf = node.root.join("etc/plugins/emqx_management.conf");
+    fs::write(&conf, fs::read_to_string(&conf).unwrap() + "\nmanagement.bootstrap_apps_file = etc/apps\n").unwrap();
+    node.set("plugins.preset.emqx_lwm2m", "on");
+    fs::create_dir_all(node.root.join("etc/lwm2m_xml")).unwrap();
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+    for (file, bytes) in [
+        ("etc/acl.conf", utf16("{deny, all}.\n")),
+        ("etc/plugins/emqx_retainer.conf", utf16("## Nothing\n")),
+        ("etc/apps", utf16("id:secret\n")),
+        ("etc/lwm2m_xml/3303.xml", b"<LWM2M><Units>\xb0C</Units></LWM2M>".to_vec()),
+    ] {
+        let own = fs::read(node.root.join(file)).unwrap_or_default();
+        fs::write(node.root.join(file), bytes).unwrap();
+        for command in ["check_conf", "start"] {
+            node.emqx(&[command]).has(file).has("line 1 is not UTF-8 text. Save the file as UTF-8").fails();
+        }
+        fs::write(node.root.join(file), own).unwrap();
+    }
 }
 
 #[test]

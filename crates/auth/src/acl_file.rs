@@ -5,10 +5,10 @@ mod user_index;
 use std::borrow::Cow;
 use std::path::Path;
 
+use config::Pattern;
 use config::erlang_term::{self, Term};
-use config::foreign_file::{self, ExpectedFormat};
 use config::template::is_attribute_name;
-use config::{Pattern, text_file};
+use config::text_file::{self, Comments};
 use model::access::rules::{ClientMatcher, Conditions, Field, Operations, Rule, Rules, Topics, unknown_placeholders};
 use model::access::{AclSubject, Operation, QoS, Verdict};
 pub use user_index::UserIndex;
@@ -67,7 +67,7 @@ impl RuleFile {
 /// One line for each fault, with its line number and the reason.
 pub fn read(path: &Path) -> Result<RuleFile, String> {
     let shown = path.display();
-    let text = text_file::read(path, Some('%')).map_err(|e| format!("{shown}: {e}"))?;
+    let text = text_file::read(path, Comments::Erlang).map_err(|e| format!("{shown}: {e}"))?;
     let name_file =
         |lines: Vec<String>| -> Vec<String> { lines.into_iter().map(|line| format!("{shown}: {line}")).collect() };
     let parsed = parse_rules(&text).map_err(|wrong| name_file(wrong).join("\n"))?;
@@ -87,10 +87,8 @@ pub fn parse(text: &str) -> Result<RuleFile, Vec<String>> {
 }
 
 fn parse_rules(text: &str) -> Result<RuleFile, Vec<String>> {
-    let terms = erlang_term::parse_lines(text).map_err(|e| {
-        let foreign = foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Terms);
-        vec![foreign.unwrap_or_else(|| format!("line {}, column {}: {}", e.line, e.column, e.what))]
-    })?;
+    let terms = erlang_term::parse_lines(text)
+        .map_err(|e| vec![format!("line {}, column {}: {}", e.line, e.column, e.what)])?;
     let (mut rules, mut sources, mut for_all) = (Vec::new(), Vec::new(), Vec::new());
     let (mut wrong, mut warnings, mut patterns) = (Vec::new(), Vec::new(), 0);
     for (line, term) in &terms {

@@ -1,4 +1,4 @@
-//! Help for users with a configuration of EMQX 5: the names of its keys in 4.x.
+//! Help for users with a configuration of EMQX 5: the look of its files, and the names of its keys in 4.x.
 
 use crate::groups::find_declaration;
 
@@ -88,10 +88,21 @@ pub(crate) fn different_values_advice(key_in_4: &str) -> Option<String> {
     differs.then(|| format!("Here {key_in_4} has that task, with other values"))
 }
 
+/// Returns the number of the first line that opens a block in braces, as in HOCON or JSON.
+pub(crate) fn first_hocon_block_line(text: &str) -> Option<usize> {
+    let opens = |line: &str| {
+        let line = line.trim();
+        let rest = line.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "_-.\"".contains(c));
+        let block = rest.trim_start();
+        let assigned = block.strip_prefix([':', '=']).map(str::trim_start);
+        line.starts_with("{\"") || (rest != line && (block.starts_with('{') || matches!(assigned, Some("{" | "["))))
+    };
+    text.lines().position(opens).map(|index| index + 1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::foreign_file::first_hocon_block_line;
 
     #[test]
     fn every_key_has_a_declared_counterpart() {

@@ -61,7 +61,6 @@ pub fn parse(text: &str) -> Result<Vec<Term>, TermError> {
 /// # Errors
 /// The position of the first syntax error.
 pub fn parse_lines(text: &str) -> Result<Vec<(usize, Term)>, TermError> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut parser = Parser { letters: text.chars().collect(), at: 0 };
     let (mut terms, mut line, mut counted) = (Vec::new(), 1, 0);
     loop {
@@ -460,7 +459,7 @@ mod tests {
         assert_eq!(terms[2], Term::Tuple(vec![atom("allow"), atom("all")]));
         assert_eq!(terms[0].to_string(), "{allow,{user,\"dashboard\"},subscribe,[\"$SYS/#\"]}");
         // Some editors write a byte-order mark and CRLF.
-        assert_eq!(parse(&format!("\u{feff}{}", text.replace('\n', "\r\n"))).unwrap(), terms);
+        assert_eq!(parse(&text.replace('\n', "\r\n")).unwrap(), terms);
     }
 
     #[test]

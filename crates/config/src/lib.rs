@@ -11,7 +11,6 @@ mod emqx5;
 mod environment;
 pub mod erlang_term;
 pub mod expression;
-pub mod foreign_file;
 mod front_end;
 mod groups;
 pub mod human;

@@ -3,7 +3,7 @@
 //! A line is `key = value`, `include path`, a comment, or blank. `#` begins a comment only at the start of a line; after a
 //! value it is part of the value.
 
-use crate::problem::{Phase, Problem};
+use crate::problem::Problem;
 use crate::table;
 
 /// The parsed lines of a configuration file.
@@ -20,9 +20,7 @@ pub(crate) struct ParsedLines {
 /// Parses the text of a configuration file. `file` is the name used in error messages.
 pub(crate) fn parse(text: &str, file: &str) -> ParsedLines {
     let mut found = ParsedLines::default();
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    for (number, raw) in (1_u32..).zip(text.split('\n')) {
-        let line = raw.strip_suffix('\r').unwrap_or(raw).trim();
+    for (number, line) in (1_u32..).zip(text.lines().map(str::trim)) {
         let placeholder = line.starts_with("{{") && line.ends_with("}}");
         if line.is_empty() || line.starts_with('#') || placeholder {
             continue;
@@ -33,12 +31,10 @@ pub(crate) fn parse(text: &str, file: &str) -> ParsedLines {
         }
         match parse_setting_line(line) {
             Ok((key, value)) => found.settings.push((key.to_owned(), value.to_owned(), number)),
-            Err(why) => found.problems.push(Problem {
-                origin: None,
-                key: None,
-                text: format!("Syntax error in {file} after line {number} column 1, parsing incomplete ({why})"),
-                phase: Phase::Parsing,
-            }),
+            Err(why) => {
+                let text = format!("Syntax error in {file} after line {number} column 1, parsing incomplete ({why})");
+                found.problems.push(Problem::new(None, None, text));
+            }
         }
     }
     found
@@ -52,7 +48,7 @@ fn included_path(line: &str) -> Option<&str> {
 }
 
 fn parse_setting_line(line: &str) -> Result<(&str, &str), &'static str> {
-    let (key, value) = line.split_once('=').ok_or("there is no =")?;
+    let (key, value) = line.split_once('=').ok_or("expected key = value")?;
     // `trim` also removes the special blanks of text that was copied from a web page.
     let (key, value) = (key.trim_end(), value.trim_start());
     if !table::split_words(key).all(is_valid_key_word) {

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use crate::cluster_values::{self, ClusterValues};
 use crate::environment::Environment;
-use crate::foreign_file::{self, ExpectedFormat};
 use crate::front_end::Translated;
 use crate::groups::{GROUPS, all_rows, file_of, find_declaration, rows_of};
 use crate::layers::Layers;
@@ -19,9 +18,10 @@ use crate::secrets::{hide_secrets_in_message, is_secret};
 use crate::settings::Settings;
 use crate::settings::modules::Modules;
 use crate::table::Kind;
+use crate::text_file::{self, Comments};
 use crate::values::Values;
 use crate::warnings::warnings;
-use crate::{default_sets, emqx5, lines, shipped, suggest, text_file, value};
+use crate::{default_sets, emqx5, lines, shipped, suggest, value};
 
 /// The value of `plugins.etc_dir` with which `etc/emqx.conf` also has the settings of the plugins.
 pub(crate) const NO_PLUGIN_FILES: &str = "none";
@@ -274,23 +274,8 @@ impl<'a> Loader<'a> {
             if self.files.contains(&shown) {
                 continue;
             }
-            let Some(text) = self.read_file(&shown, origin) else { continue };
+            let Some(lines) = self.parse_file(&shown, origin) else { continue };
             self.files.push(shown.clone());
-            let lines = lines::parse(&text, &shown);
-            // A valid 4.x file may contain braces too, so report HOCON only if the lines also have syntax errors.
-            if !lines.problems.is_empty()
-                && let Some(line) = foreign_file::first_hocon_block_line(&text)
-            {
-                let text = format!(
-                    "{shown} is a file of EMQX 5 (HOCON: line {line} opens a block), and a file of EMQ X 4.x is needed: take etc/emqx.conf as distributed and set in it what yours sets, one `key = value` a line. {}",
-                    emqx5::MODE_ADVICE
-                );
-                self.add_problem(Phase::Foreign, None, None, text);
-                continue;
-            }
-            if self.report_if_foreign(&shown, &text, &lines) {
-                continue;
-            }
             self.problems.extend(lines.problems);
             let has_all =
                 lines.settings.iter().any(|(key, value, _)| key == "plugins.etc_dir" && value == NO_PLUGIN_FILES);
@@ -332,11 +317,7 @@ impl<'a> Loader<'a> {
         {
             return default_sets::add(plugin, &mut self.values);
         }
-        let Some(text) = self.read_file(shown, None) else { return };
-        let lines = lines::parse(&text, shown);
-        if self.report_if_foreign(shown, &text, &lines) {
-            return;
-        }
+        let Some(lines) = self.parse_file(shown, None) else { return };
         self.problems.extend(lines.problems);
         for (path, line) in lines.includes {
             let origin = Origin::Line { file: shown.to_owned(), line };
@@ -347,24 +328,25 @@ impl<'a> Loader<'a> {
         default_sets::add(plugin, &mut self.values);
     }
 
-    /// Reports a file of another product as one problem, instead of one problem per line. Returns whether it did.
-    fn report_if_foreign(&mut self, shown: &str, text: &str, lines: &lines::ParsedLines) -> bool {
-        let has_faults =
-            !lines.problems.is_empty() || lines.settings.iter().any(|(key, ..)| find_declaration(key).is_none());
-        let found = has_faults
-            .then(|| foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Settings))
-            .flatten();
-        let Some(why) = found else { return false };
-        // EMQX 5 also takes its whole configuration as JSON.
-        let is_of_5 = shown == "etc/emqx.conf" && text.trim_start().starts_with('{') && text.contains("\"node\"");
-        let advice = if is_of_5 { format!(". {}", emqx5::MODE_ADVICE) } else { String::new() };
-        self.add_problem(Phase::Foreign, None, None, format!("{shown} cannot be read: {why}{advice}"));
-        true
+    /// Returns the lines of a file. One of EMQX 5 is reported as one problem, instead of one for each line.
+    fn parse_file(&mut self, shown: &str, origin: Option<Origin>) -> Option<lines::ParsedLines> {
+        let text = self.read_file(shown, origin)?;
+        let lines = lines::parse(&text, shown);
+        // A valid 4.x file may contain braces too, so report HOCON only if the lines also have syntax errors.
+        let Some(line) = emqx5::first_hocon_block_line(&text).filter(|_| !lines.problems.is_empty()) else {
+            return Some(lines);
+        };
+        let text = format!(
+            "{shown} is a file of EMQX 5 (HOCON: line {line} opens a block), and a file of EMQ X 4.x is needed: take etc/emqx.conf as distributed and set in it what yours sets, one `key = value` a line. {}",
+            emqx5::MODE_ADVICE
+        );
+        self.add_problem(Phase::Foreign, None, None, text);
+        None
     }
 
     fn read_file(&mut self, shown: &str, origin: Option<Origin>) -> Option<String> {
         let path: PathBuf = self.root.join(shown);
-        match text_file::read(&path, Some('#')) {
+        match text_file::read(&path, Comments::Lines) {
             Ok(text) => Some(text),
             Err(why) => {
                 self.add_problem(Phase::Parsing, origin, None, format!("{shown} cannot be read: {why}"));

@@ -34,7 +34,7 @@ impl fmt::Display for Origin {
 /// The loading phase that found a problem. Messages use the phase names that users know from EMQ X.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
-    /// The file belongs to another product. Its other problems are not reported.
+    /// The file is one of EMQX 5. Its other problems are not reported.
     Foreign,
     /// A file could not be split into settings.
     Parsing,

@@ -56,7 +56,7 @@ pub(crate) fn fallback_text(file: &Path) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::text_file;
+    use crate::text_file::{self, Comments};
 
     #[test]
     fn every_distributed_file_is_built_in() {
@@ -72,9 +72,9 @@ mod tests {
     fn built_in_files_replace_those_of_a_directory_without_etc() {
         let root = tempfile::tempdir().unwrap();
         let file = root.path().join("etc/acl.conf");
-        assert!(text_file::read(&file, None).unwrap().contains("{deny, all, pubsub, [\"$SYS/#\"]}."));
-        assert!(text_file::read(&root.path().join("etc/other.conf"), None).is_err());
+        assert!(text_file::read(&file, Comments::None).unwrap().contains("{deny, all, pubsub, [\"$SYS/#\"]}."));
+        assert!(text_file::read(&root.path().join("etc/other.conf"), Comments::None).is_err());
         std::fs::create_dir(root.path().join("etc")).unwrap();
-        assert!(text_file::read(&file, None).is_err());
+        assert!(text_file::read(&file, Comments::None).is_err());
     }
 }

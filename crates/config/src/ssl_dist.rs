@@ -4,8 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::erlang_term::{self, Term};
-use crate::foreign_file::{self, ExpectedFormat};
-use crate::text_file;
+use crate::text_file::{self, Comments};
 
 /// TLS options of both sides of a link.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -39,9 +38,8 @@ pub struct DistTlsOptions {
 /// A sentence with the path and the reason.
 pub fn read(path: &Path, root: &Path) -> Result<DistTls, String> {
     let shown = path.display();
-    let text = text_file::read(path, Some('%')).map_err(|error| format!("{shown} cannot be read: {error}"))?;
-    let foreign = || foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Terms);
-    parse(&text, root).map_err(|why| format!("{shown}: {}", foreign().unwrap_or(why)))
+    let text = text_file::read(path, Comments::Erlang).map_err(|error| format!("{shown} cannot be read: {error}"))?;
+    parse(&text, root).map_err(|why| format!("{shown}: {why}"))
 }
 
 fn parse(text: &str, root: &Path) -> Result<DistTls, String> {

@@ -9,7 +9,11 @@ use crate::table::{Row, split_words};
 
 /// Returns the three keys of the group with the smallest edit distance to `key`. Ties go to the key declared first.
 pub(crate) fn nearest_keys(key: &str, group: &str) -> Vec<String> {
-    three_nearest_keys(key, rows_of(group)).into_iter().map(|(_, candidate)| candidate).collect()
+    let mut seen = BTreeSet::new();
+    let mut keys: Vec<String> =
+        rows_of(group).map(|row| fill_placeholders(row, key)).filter(|it| seen.insert(it.clone())).collect();
+    keys.sort_by_cached_key(|candidate| edit_distance(key, candidate));
+    keys.into_iter().take(3).collect()
 }
 
 /// Returns the hint to append to the error about an unknown key. The hint starts with a full stop, or is empty.
@@ -46,15 +50,10 @@ fn is_mistyped(typed: &str, key: &str) -> bool {
     let is_plural_of = |one: &str, more: &str| one.len() > 4 && more.strip_suffix('s') == Some(one);
     // A word that occurs in other keys is not a typo: `min` does not mean `max`, and `mysql` does not mean `pgsql`.
     let edits_max = (other.len() / 4).min(2);
-    let is_near =
-        !WORDS.contains(word) && (edit_distance(word, other, 3) <= edits_max || has_swapped_letters(word, other));
+    let edits = edit_distance(word, other);
+    let has_swapped_letters = edits == 2 && strsim::osa_distance(word, other) == 1;
+    let is_near = !WORDS.contains(word) && (edits <= edits_max || has_swapped_letters);
     is_near || is_plural_of(word, other) || is_plural_of(other, word)
-}
-
-/// True if two neighbouring letters have changed places.
-fn has_swapped_letters(typed: &str, word: &str) -> bool {
-    let Some(at) = typed.bytes().zip(word.bytes()).position(|(a, b)| a != b) else { return false };
-    matches!((&typed.as_bytes()[at..], &word.as_bytes()[at..]), ([a, b, rest @ ..], [c, d, same @ ..]) if (a, b, rest) == (d, c, same))
 }
 
 /// Returns the known key that differs from `key` only by dots in place of underscores. Users often write one underscore in
@@ -78,21 +77,6 @@ fn key_with_dots_restored(key: &str) -> Option<String> {
     found.max_by_key(|(fixed, _)| *fixed).map(|(_, key)| key)
 }
 
-fn three_nearest_keys<'a>(key: &str, rows: impl Iterator<Item = &'a Row>) -> Vec<(usize, String)> {
-    let mut found: Vec<(usize, String)> = Vec::new();
-    for candidate in rows.map(|row| fill_placeholders(row, key)) {
-        // Pass the third-best distance so far as a limit, so that most comparisons stop early.
-        let limit = found.get(2).map_or(usize::MAX, |(third, _)| *third);
-        let distance = edit_distance(key, &candidate, limit);
-        if distance < limit && found.iter().all(|(_, known)| *known != candidate) {
-            let at = found.partition_point(|(known, _)| *known <= distance);
-            found.insert(at, (distance, candidate));
-            found.truncate(3);
-        }
-    }
-    found
-}
-
 /// Returns the row's key with its `$name` placeholders filled from `key`, if both have the same number of words.
 fn fill_placeholders(row: &Row, key: &str) -> String {
     let words: Vec<&str> = split_words(key).collect();
@@ -108,44 +92,19 @@ fn fill_placeholders(row: &Row, key: &str) -> String {
 /// Returns the word in `words` of which `typed` is probably a misspelling.
 pub fn nearest_word<'a>(typed: &str, words: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let limit = (typed.len() / 2).min(3);
-    let (edits, word) = words.map(|word| (edit_distance(typed, word, limit + 1), word)).min()?;
+    let (edits, word) = words.map(|word| (edit_distance(typed, word), word)).min()?;
     (edits <= limit).then_some(word)
 }
 
-/// Returns the edit distance: the number of letters to insert, delete or change. The computation stops at `limit`.
-fn edit_distance(a: &str, b: &str, limit: usize) -> usize {
+/// Returns the number of letters to insert, delete or change.
+fn edit_distance(typed: &str, meant: &str) -> usize {
     // A very long key is not a typing error, and comparing it would take long.
-    if a.len() > 256 {
-        return a.len();
-    }
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.iter().enumerate() {
-            let changed = diagonal + usize::from(from != *to);
-            diagonal = row[j + 1];
-            row[j + 1] = changed.min(diagonal + 1).min(row[j] + 1);
-        }
-        if row.iter().all(|edits| *edits >= limit) {
-            return limit;
-        }
-    }
-    row[b.len()]
+    if typed.len() > 256 { typed.len() } else { strsim::levenshtein(typed, meant) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn distance_counts_edits() {
-        assert_eq!(edit_distance("kitten", "sitting", 9), 3);
-        assert_eq!(edit_distance("", "abc", 9), 3);
-        assert_eq!(edit_distance("abc", "abc", 9), 0);
-        assert_eq!(edit_distance("kitten", "sitting", 2), 2, "stops at the limit");
-    }
 
     #[test]
     fn a_mistyped_key_finds_the_right_one_first() {

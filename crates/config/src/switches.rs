@@ -7,7 +7,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use crate::erlang_term::{self, Term, quote_atom};
-use crate::foreign_file::{self, ExpectedFormat};
+use crate::text_file::{self, Comments};
 
 /// Modules and plugins that are enabled even if listed as `false`, until a command unloads them. They have no effect until
 /// somebody uses them.
@@ -45,14 +45,8 @@ impl EnabledListFile {
     }
 
     fn read_file(&self) -> Result<EnabledList, String> {
-        match crate::text_file::read(&self.path, Some('%')) {
-            Ok(text) => EnabledList::parse(&text).map_err(|why| {
-                format!(
-                    "{}: {}",
-                    self.shown,
-                    foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Terms).unwrap_or(why)
-                )
-            }),
+        match text_file::read(&self.path, Comments::Erlang) {
+            Ok(text) => EnabledList::parse(&text).map_err(|why| format!("{}: {why}", self.shown)),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 let mut shipped = EnabledList::from_entries(self.shipped);
                 shipped.0.retain(|(name, _)| !self.presets.contains_key(name));

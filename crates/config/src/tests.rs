@@ -280,14 +280,17 @@ fn a_line_in_another_encoding_is_refused() {
     let conf = installation.dir.path().join("etc/emqx.conf");
     fs::write(&conf, b"# Hello\nzone.external.mountpoint = Gr\xfc\xdfe/\n").unwrap();
     let text = installation.load(&[]).map(|_| ()).unwrap_err().to_string();
-    assert!(text.starts_with("etc/emqx.conf cannot be read: line 2 is not UTF-8 text (byte 0xFC)"), "{text}");
+    assert!(
+        text.starts_with("etc/emqx.conf cannot be read: line 2 is not UTF-8 text. Save the file as UTF-8"),
+        "{text}"
+    );
     // Comments may have any encoding.
     fs::write(&conf, b"# Gr\xfc\xdfe\nacl_nomatch = deny\n").unwrap();
     assert!(installation.load(&[]).is_ok());
 }
 
 #[test]
-fn files_may_have_every_encoding_of_editors() {
+fn files_may_have_a_byte_order_mark() {
     let conf = "node.name = a@127.0.0.1\nacl_nomatch = deny\nzone.external.mountpoint = \u{e9}/\n";
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let dos = conf.replace('\n', "\r\n");
@@ -296,7 +299,6 @@ fn files_may_have_every_encoding_of_editors() {
         dos.clone().into_bytes(),
         utf16(&format!("\u{feff}{dos}")),
         format!("\u{feff}{conf}").encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        utf16(conf),
     ];
     for form in forms {
         let installation = Installation::with("");
@@ -317,6 +319,7 @@ fn a_file_of_emqx_5_is_reported_in_one_line() {
         "node.name = \"emqx@127.0.0.1\"\nlisteners.tcp.default {\n  bind = \"0.0.0.0:1883\"\n}\n",
         "node {\n  name = \"emqx@127.0.0.1\"\n  cookie = emqxsecretcookie\n}\n",
         "## x\nauthentication = [\n  {\n    mechanism = password_based\n  }\n]\n",
+        "{\"node\": {\"name\": \"emqx@127.0.0.1\"}}\n",
         "log: {\n  console: { enable: true }\n}\n",
         "dashboard { listeners.http { bind = 18083 } }\ncluster.name = emqxcl\n",
     ];

@@ -6,7 +6,8 @@ use std::sync::LazyLock;
 
 use crate::problem::{Origin, Phase, Problem};
 use crate::table::split_words;
-use crate::{lines, shipped, text_file};
+use crate::text_file::{self, Comments};
+use crate::{lines, shipped};
 
 /// The keys that are explicitly set, with their values. Defaults are not included.
 #[derive(Debug, Clone, Default)]
@@ -59,7 +60,7 @@ impl Values {
         let mut problems = Vec::new();
         for (key, file) in self.secret_files.iter().filter(|(key, _)| is_wanted(key)) {
             let Some((value, origin)) = self.entries.get_mut(key) else { continue };
-            match text_file::read(file, None) {
+            match text_file::read(file, Comments::None) {
                 Ok(text) => *value = text.trim().to_owned(),
                 Err(error) => problems.push(Problem {
                     origin: Some(origin.clone()),

@@ -8,7 +8,8 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use config::{Environment, Origin, Problem, text_file};
+use config::text_file::{self, Comments};
+use config::{Environment, Origin, Problem};
 use serde_json::Value as Json;
 
 use crate::tree::{Tree, Value, position};
@@ -305,7 +306,7 @@ impl<'a> Entry<'a> {
             return None;
         }
         let file: PathBuf = self.reading.root.join(path);
-        let read = text_file::read(&file, None).map(|text| text.trim_end().to_owned());
+        let read = text_file::read(&file, Comments::None).map(|text| text.trim_end().to_owned());
         read.map_err(|why| self.refuse(format!("the file {path} cannot be read: {why}"))).ok()
     }
 

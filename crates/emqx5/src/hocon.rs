@@ -12,7 +12,8 @@ mod writer;
 use std::io;
 use std::path::Path;
 
-use config::{Origin, Problem, text_file};
+use config::text_file::{self, Comments};
+use config::{Origin, Problem};
 
 use crate::tree::{Tree, Value};
 use parser::Source;
@@ -29,12 +30,12 @@ pub fn parse(text: &str, name: &str) -> Result<Tree, Problem> {
     parser::parse(text, &Source::Text(name))
 }
 
-/// Like [`parse`], for the bytes of a file in UTF-8 or UTF-16, with any line ends.
+/// Like [`parse`], for the bytes of a file.
 ///
 /// # Errors
 /// As for [`parse`].
 pub fn parse_bytes(bytes: &[u8], name: &str) -> Result<Tree, Problem> {
-    let text = text_file::decode(bytes, Some('#'));
+    let text = text_file::decode(bytes, Comments::Hocon);
     parse(&text.map_err(|why| Problem::new(None, None, format!("{name} cannot be read: {why}")))?, name)
 }
 
@@ -46,7 +47,7 @@ pub(crate) fn read_text(path: &Path) -> io::Result<String> {
         Ok(found) if !found.is_file() && !found.is_dir() && !is_null() => {
             Err(io::Error::other("it is no regular file"))
         }
-        _ => text_file::read(path, Some('#')),
+        _ => text_file::read(path, Comments::Hocon),
     }
 }
 

@@ -10,5 +10,6 @@ pub mod thread;
 mod topic_ids;
 pub mod udp;
 
+pub use object_files::xml_files;
 pub use service::Gateways;
 pub use topic_ids::TOPIC_IDS;

@@ -185,5 +185,5 @@ enum GatewayThread {
 /// Reads the LwM2M object files on a blocking thread, because a slow disk must not block the control thread.
 async fn read_objects(options: &config::gateways::Lwm2m) -> io::Result<Arc<Objects>> {
     let dir = options.xml_dir.clone();
-    Ok(platform::task::spawn_blocking(move || Arc::new(object_files::load_objects(&dir))).await?)
+    platform::task::spawn_blocking(move || object_files::load_objects(&dir)).await?.map(Arc::new)
 }

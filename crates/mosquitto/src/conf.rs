@@ -11,6 +11,8 @@ mod tests;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use config::text_file::{self, Comments};
+
 use crate::budget::Budget;
 use crate::conversion::{Conversion, Place};
 use crate::version::Version;
@@ -189,4 +191,10 @@ impl Line {
         }
         number
     }
+}
+
+/// Returns the text of a file that a line names, or refuses the file.
+pub(crate) fn decode(file: &Place, bytes: &[u8], out: &mut Conversion) -> Option<String> {
+    let text = text_file::decode_keeping_line_ends(bytes, Comments::Lines);
+    text.map_err(|why| out.refuse(file, format!("cannot be read: {why}"))).ok()
 }

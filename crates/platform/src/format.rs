@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use config::human;
+use jiff::civil::{DateTime, date};
+use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
 
 /// Formats an uptime: `4 minutes, 52 seconds`; `1 days, 0 hours, 3 minutes, 9 seconds`. As in EMQ X 4.4, units are plural.
 pub fn uptime(since_start: Duration) -> String {
@@ -31,26 +34,15 @@ pub fn size(bytes: u64) -> String {
 
 /// Formats milliseconds since 1970 as local time: `2020-02-21 09:39:58`.
 pub fn local_time(ms: u64) -> String {
-    let seconds = libc::time_t::try_from(ms / 1000).unwrap_or(libc::time_t::MAX);
-    let tm = to_local(seconds);
-    format!(
-        "{:04}-{:02}-{:02} {:02}:{:02}:{:02}",
-        i64::from(tm.tm_year) + 1900,
-        tm.tm_mon + 1,
-        tm.tm_mday,
-        tm.tm_hour,
-        tm.tm_min,
-        tm.tm_sec
-    )
+    to_local(ms).strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
 
 /// Formats seconds since 1970 as local time with its offset: `2024-03-05T08:00:00+01:00`.
 pub fn rfc3339(seconds: u64) -> String {
-    let minutes = to_local(libc::time_t::try_from(seconds).unwrap_or(libc::time_t::MAX)).tm_gmtoff / 60;
+    let ms = seconds.saturating_mul(1_000);
+    let minutes = utc_offset((ms / 1_000) as i64) / 60;
     let sign = if minutes < 0 { '-' } else { '+' };
-    let (hours, minutes) = (minutes.abs() / 60, minutes.abs() % 60);
-    let local = local_time(seconds.saturating_mul(1000)).replace(' ', "T");
-    format!("{local}{sign}{hours:02}:{minutes:02}")
+    format!("{:.0}{sign}{:02}:{:02}", to_local(ms), minutes.abs() / 60, minutes.abs() % 60)
 }
 
 /// The clock and the time zone of this process, for the readers of times.
@@ -70,26 +62,21 @@ pub fn read_seconds(text: &str) -> Result<u64, String> {
 
 /// Formats milliseconds since 1970 as local time without leading zeros, as 4.4 does for exports: `2020-3-24 8:1:5`.
 pub fn unpadded_local_time(ms: u64) -> String {
-    let tm = to_local(libc::time_t::try_from(ms / 1000).unwrap_or(libc::time_t::MAX));
-    let year = i64::from(tm.tm_year) + 1900;
-    format!("{year}-{}-{} {}:{}:{}", tm.tm_mon + 1, tm.tm_mday, tm.tm_hour, tm.tm_min, tm.tm_sec)
+    to_local(ms).strftime("%Y-%-m-%-d %-H:%-M:%-S").to_string()
 }
 
 /// Returns the seconds by which local time is ahead of UTC at a time in seconds since 1970.
 pub fn utc_offset(seconds: i64) -> i64 {
-    to_local(seconds).tm_gmtoff
+    TimeZone::system().to_offset(Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX)).seconds().into()
 }
 
-/// Converts seconds since 1970 to local time. The standard library does not know the time zone; the C library does.
-#[allow(unsafe_code, reason = "localtime_r has no safe counterpart")]
-fn to_local(seconds: libc::time_t) -> libc::tm {
-    // SAFETY: `tm` is plain data, for which all zeroes is a valid value. Both pointers are to locals that outlive the call.
-    // localtime_r keeps no pointer; on failure (a year beyond i32) it leaves `tm` unchanged.
-    unsafe {
-        let mut tm: libc::tm = std::mem::zeroed();
-        libc::localtime_r(&raw const seconds, &raw mut tm);
-        tm
-    }
+fn to_local(ms: u64) -> DateTime {
+    to_utc(ms).saturating_add(SignedDuration::from_secs(utc_offset((ms / 1_000) as i64)))
+}
+
+/// Converts milliseconds since 1970. The calendar ends with the year 9999.
+pub(crate) fn to_utc(ms: u64) -> DateTime {
+    date(1970, 1, 1).at(0, 0, 0, 0).saturating_add(Duration::from_millis(ms))
 }
 
 #[cfg(test)]
@@ -126,7 +113,7 @@ mod tests {
 
     #[test]
     fn each_printed_time_age_and_size_is_read_back() {
-        for seconds in [0, 951_782_400, 1_709_622_000, 4_102_444_799] {
+        for seconds in [0, 951_782_400, 1_709_622_000, 4_102_444_799, 253_402_214_400] {
             let ms = seconds * 1_000;
             for text in [rfc3339(seconds), local_time(ms), unpadded_local_time(ms), crate::log::rfc3339(ms)] {
                 assert_eq!(read_seconds(&text), Ok(seconds), "{text}");

@@ -68,6 +68,7 @@ pub fn run(settings: Settings, ready: StartupReporter) -> Result<(), StartError>
 async fn serve(settings: Settings, ready: StartupReporter) -> Result<(), StartError> {
     let mut stop_signal = std::pin::pin!(stop::wait_for_signal());
     let hangup = stop::reload_signal();
+    examine::check_encodings(&settings).map_err(StartError)?;
     let (mut node, pending) = RunningNode::start(PreparedNode::new(&settings).await?, &settings)?;
     own_data::mark_as_used(&settings.node.data_dir).map_err(StartError)?;
     let opened = node.open(&settings, pending, &ready, &mut stop_signal).await;

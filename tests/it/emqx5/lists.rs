@@ -59,12 +59,15 @@ fn bootstrap_files_add_missing_users_at_each_start() {
 }
 
 #[test]
-fn the_answer_to_an_import_names_a_guessed_encoding() {
-    let (_node, api) = started(CONF);
-    let answer = api.upload(IMPORT, "a.csv", b"user_id,password\n\xc8\xe2\xe0\xed,p").expect(200);
-    assert_eq!(answer["notes"], json!(["The file is not UTF-8, and was read as Windows-1252."]));
-    let message = api.upload(IMPORT, "a.csv", b"user_id,password\n\xc8\xe2\xe0\xed,").refused(400, "BAD_REQUEST");
-    assert_eq!(message, "a.csv, line 2: password is missing (the file was read as Windows-1252)");
+fn a_table_in_a_code_page_stops_an_import_and_a_start() {
+    let (mut node, api) = started(CONF);
+    let (table, advice) = (b"user_id,password\n\xc8\xe2\xe0\xed,p", "line 2 is not UTF-8 text. Save the file as UTF-8");
+    let message = api.upload(IMPORT, "a.csv", table).refused(400, "BAD_REQUEST");
+    assert!(message.contains(advice), "{message}");
+    assert_eq!(api.get(USERS).expect(200)["meta"]["count"], 0);
+    node.stop();
+    std::fs::write(node.root.join("etc/auth-built-in-db-bootstrap.csv"), table).unwrap();
+    node.emqx(&["start"]).has(advice).fails();
 }
 
 #[test]

@@ -9,7 +9,6 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use config::foreign_file::{self, ExpectedFormat};
 use emqx4::lenient;
 use emqx5::Overlay;
 use emqx5::data::archive;
@@ -252,10 +251,6 @@ async fn import(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
     let mut body = raw_body(&request);
     let Envelope { fields, file, body } = if admin.transfer.exports.has_archives && is_archive(&mut body) {
         Envelope { fields: Map::new(), file: None, body }
-    } else if let Some(why) = foreign_file::describe_actual_format(&request.bytes, ExpectedFormat::Export)
-        && request.body::<Map<String, Value>>().is_err()
-    {
-        return Ok(Answer::Text(StatusCode::BAD_REQUEST, format!("Bad Request: {why}")));
     } else {
         envelope(admin, &request).await?
     };

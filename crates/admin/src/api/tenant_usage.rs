@@ -92,7 +92,7 @@ fn wants_csv(request: &Request) -> Result<bool> {
     }
 }
 
-/// Writes a header and a line for each row. The names of tenants and limits need no quotes.
+/// Writes a header and a line for each row.
 fn csv<T: Default + Serialize>(rows: &[T]) -> String {
     fn text(value: &Value) -> String {
         match value {
@@ -101,11 +101,12 @@ fn csv<T: Default + Serialize>(rows: &[T]) -> String {
             other => other.to_string(),
         }
     }
-    let line = |row: &T, cell: fn((&String, &Value)) -> String| {
-        json!(row).as_object().into_iter().flatten().map(cell).collect::<Vec<_>>().join(",") + "\r\n"
-    };
-    let header = line(&T::default(), |(name, _)| name.clone());
-    rows.iter().fold(header, |all, row| all + &line(row, |(_, value)| text(value)))
+    let fields = |row: &T| json!(row).as_object().cloned().unwrap_or_default();
+    let mut out = csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).flexible(true).from_writer(Vec::new());
+    // Writing into the memory cannot fail.
+    let _ = out.write_record(fields(&T::default()).keys());
+    let _ = rows.iter().try_for_each(|row| out.write_record(fields(row).values().map(text)));
+    String::from_utf8_lossy(&out.into_inner().unwrap_or_default()).into_owned()
 }
 
 /// Measures the usage on this node, and fetches that of the peers. It sleeps while there is no tenant.

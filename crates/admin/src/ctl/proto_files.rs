@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Component, Path};
 
-use config::text_file::decode;
+use config::text_file::{self, Comments};
 use schemas::{FILES_MAX, SOURCE_BYTES_MAX, without_comments};
 
 /// An import is looked for in the file's directory and in those above it. The node names the line of one that is missing.
@@ -22,7 +22,7 @@ pub(super) fn read(path: &Path) -> Result<BTreeMap<String, String>, String> {
                 waiting.push((import.to_owned(), read(&found)?));
             }
         }
-        files.insert(name, source.replace("\r\n", "\n"));
+        files.insert(name, source);
     }
     Ok(files)
 }
@@ -34,9 +34,7 @@ fn read_text(path: &Path) -> Result<String, String> {
     if read.map_err(|error| format!("it cannot be read: {error}"))? > limit {
         return Err(format!("the files of a schema may have {} MB", SOURCE_BYTES_MAX >> 20));
     }
-    // A comment may be in any code page.
-    decode(&bytes, None)
-        .or_else(|_| decode(&without_comments(&bytes), None).map(|_| String::from_utf8_lossy(&bytes).into()))
+    text_file::decode(&bytes, Comments::Protobuf)
 }
 
 fn code(source: &str) -> String {

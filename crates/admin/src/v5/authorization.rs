@@ -1,7 +1,8 @@
 //! The ACL sources, and the settings of authorization.
 
 use auth::masking::SourceFields;
-use config::{NamedSource, Settings, SourcePurpose, SourceType, text_file};
+use config::text_file::{self, Comments};
+use config::{NamedSource, Settings, SourcePurpose, SourceType};
 use emqx5::access::{DENY_ALL, id_of, settings_document, source_document, translate_settings};
 use management::Admin;
 use management::auth_sources::{self, Place};
@@ -57,8 +58,10 @@ async fn document(admin: &Admin, source: &NamedSource) -> Result<Value> {
         }
         // Only a text with valid rules is shown, so that the path cannot reveal another file.
         (None, Some(path)) => {
-            run_blocking(move || text_file::read(&path, Some('%')).ok().filter(|it| auth::acl_file::parse(it).is_ok()))
-                .await?
+            run_blocking(move || {
+                text_file::read(&path, Comments::Erlang).ok().filter(|it| auth::acl_file::parse(it).is_ok())
+            })
+            .await?
         }
         (None, None) => None,
     };

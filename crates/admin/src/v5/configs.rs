@@ -209,7 +209,7 @@ fn show_sections(call: &mut CommandCall<'_>) -> Outcome {
 
 fn load_command(call: &mut CommandCall<'_>) -> Outcome {
     let (file, replace) = (call.arg("File"), call.flag("replace"));
-    let text = config::text_file::read(Path::new(&file), Some('#')).map_err(|why| {
+    let text = config::text_file::read(Path::new(&file), config::text_file::Comments::Hocon).map_err(|why| {
         let message = format!("{file} cannot be read: {why}");
         Failure::new("bad_parameter", message)
     })?;

@@ -114,7 +114,7 @@ pub fn read(bytes: &[u8], format: Format) -> Result<UserFile, FileError> {
     }
     let user = |Row { line, cells, .. }| read_row(line, cells, format).map_err(|cause| FileError::at(line, cause));
     let users: Result<_, FileError> = table.rows.into_iter().map(user).collect();
-    Ok(UserFile { users: users.map_err(|error| error.read_as(table.guessed_encoding))?, notes: table.notes })
+    Ok(UserFile { users: users?, notes: table.notes })
 }
 
 /// Removes the `'` from the names that [`ESCAPED_COLUMN`] marks. It is read apart, so that messages do not list that column.

@@ -2,6 +2,7 @@
 
 use crate::reader::{Setting, flag, path, secret};
 use crate::table::settings;
+use crate::text_file::{self, Comments};
 use crate::value::Secret;
 use crate::values::Values;
 
@@ -42,7 +43,7 @@ fn read_definitions(setting: &Setting) -> Secret {
     }
     // An empty file must differ from no file.
     let content =
-        crate::text_file::read(&path(setting), None).map(|text| if text.is_empty() { "\n".into() } else { text });
+        text_file::read(&path(setting), Comments::None).map(|text| if text.is_empty() { "\n".into() } else { text });
     Secret::new(content.map_err(|why| setting.report_invalid(&why.to_string())).unwrap_or_default())
 }
 

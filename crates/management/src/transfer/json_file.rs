@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{self, BufReader, Cursor, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
-use config::foreign_file::{self, ExpectedFormat};
+use config::text_file;
 use emqx4::ExportError;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Deserializer, Map, Value};
@@ -43,38 +43,19 @@ struct Field {
     count: u64,
 }
 
-/// The reason why a file is no JSON.
-#[derive(Debug)]
-pub enum NotJson {
-    /// A sentence that names its real format.
-    Foreign(String),
-    Syntax(String),
-}
-
-impl From<NotJson> for ExportError {
-    fn from(fault: NotJson) -> ExportError {
-        ExportError::Invalid(match fault {
-            NotJson::Foreign(why) => why,
-            NotJson::Syntax(why) => format!("it is not JSON: {why}"),
-        })
-    }
-}
-
 impl JsonFile {
     /// Opens a text in UTF-8 or UTF-16. Temporary files go to `dir`.
-    pub fn open(source: Source, dir: &Path) -> Result<JsonFile, NotJson> {
-        let source = to_utf8(source, dir).map_err(|error| NotJson::Syntax(error.to_string()))?;
+    pub fn open(source: Source, dir: &Path) -> Result<JsonFile, ExportError> {
+        let source = to_utf8(source, dir).map_err(|error| ExportError::Invalid(error.to_string()))?;
         let reader = Reader { source, buffer: Vec::new(), at: 0, offset: 0 };
         let mut file = JsonFile { reader, fields: BTreeMap::new(), overrides: None };
         let Err(error) = file.note_document() else { return Ok(file) };
-        if let Some(why) = file.foreign_format() {
-            return Err(NotJson::Foreign(why));
-        }
         // Only a parser that has read from the start knows the line.
         let _ = file.reader.seek_to_text();
         let text = file.reader.buffer[file.reader.at..].chain(BufReader::new(file.reader.source));
         let found = serde_json::from_reader::<_, IgnoredAny>(text).err();
-        Err(NotJson::Syntax(found.map_or_else(|| error.to_string(), |found| found.to_string())))
+        let why = found.map_or_else(|| error.to_string(), |found| found.to_string());
+        Err(ExportError::Invalid(format!("it is not JSON: {why}")))
     }
 
     fn note_document(&mut self) -> io::Result<()> {
@@ -98,14 +79,8 @@ impl JsonFile {
         Ok(items.count)
     }
 
-    /// Returns a sentence about the format of the file, if it looks like something else than an export.
-    pub fn foreign_format(&mut self) -> Option<String> {
-        let start = first_bytes(&mut self.reader.source, CHUNK_BYTES).ok()?;
-        foreign_file::describe_actual_format(&start, ExpectedFormat::Export)
-    }
-
     /// Lets these fields count in place of those of the file.
-    pub fn override_with(&mut self, fields: Map<String, Value>, dir: &Path) -> Result<(), NotJson> {
+    pub fn override_with(&mut self, fields: Map<String, Value>, dir: &Path) -> Result<(), ExportError> {
         let text = Cursor::new(Value::Object(fields).to_string());
         JsonFile::open(Box::new(text), dir).map(|file| self.overrides = Some(Box::new(file)))
     }
@@ -179,22 +154,15 @@ fn unreadable(name: &str, error: &io::Error) -> ExportError {
     // The parser has begun at an item, so its line is not that of the file.
     let (name, why) = (name.replace('/', "."), error.to_string());
     let why = why.split(" at line ").next().unwrap_or_default();
-    let advice = if why.contains("unicode") { ". Save the file as UTF-8" } else { "" };
-    ExportError::Invalid(format!("its field {name} cannot be read: {why}{advice}"))
+    ExportError::Invalid(format!("its field {name} cannot be read: {why}"))
 }
 
-/// Converts a text in UTF-16, as some editors and shells save it. JSON begins with an ASCII character.
+/// Checks that a file is text. One in UTF-16, as some editors and shells save it, is converted.
 fn to_utf8(mut source: Source, dir: &Path) -> io::Result<Source> {
-    let start = first_bytes(&mut source, 2)?;
-    let unit = match start[..] {
-        [0xFF, 0xFE] | [b'{' | b'\t'..=b' ', 0] => u16::from_le_bytes,
-        [0xFE, 0xFF] | [0, b'{' | b'\t'..=b' '] => u16::from_be_bytes,
-        _ => return Ok(source),
-    };
-    let (mut text, mut pair) = (BufReader::new(source), [0; 2]);
-    // A read that fails cuts the text off, and the parser refuses the rest.
-    let mut letters = char::decode_utf16(std::iter::from_fn(|| text.read_exact(&mut pair).ok().map(|()| unit(pair))));
-    Spool::fill(dir, |out| letters.try_for_each(|letter| write!(out, "{}", letter.map_err(io::Error::other)?)))
+    if let [0xFF, 0xFE] | [0xFE, 0xFF] = first_bytes(&mut source, 2)?[..] {
+        return Spool::fill(dir, |out| text_file::copy(BufReader::new(source), out));
+    }
+    text_file::copy(BufReader::new(&mut source), &mut io::sink()).map(|()| source)
 }
 
 /// A window on a file.
@@ -408,7 +376,7 @@ mod tests {
             let refusal = open(whole.replace(from, to)).err().unwrap().to_string();
             assert!(refusal.starts_with("it is not JSON") && refusal.contains("line 2"), "{refusal}");
         }
-        let refusal = items(&mut open(*b"{\"list\": [\"caf\xe9\"]}").unwrap(), "list").unwrap_err().to_string();
-        assert!(refusal.ends_with("Save the file as UTF-8"), "{refusal}");
+        let refusal = open(*b"{\"list\":\n[\"caf\xe9\"]}").err().unwrap().to_string();
+        assert_eq!(refusal, "line 2 is not UTF-8 text. Save the file as UTF-8");
     }
 }

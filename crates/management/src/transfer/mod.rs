@@ -59,7 +59,7 @@ pub fn refusal(error: &str, message: impl Display) -> Refusal {
         _ => Code::Unnumbered,
     };
     // The HTTP ports show only the word, as in 4.4, so the explanation is added in the field `cause`.
-    let cause = ["import_failed", "foreign_file"].contains(&error).then(|| message.to_string());
+    let cause = ["import_failed", "bad_json"].contains(&error).then(|| message.to_string());
     cause.into_iter().fold(Refusal::new(code, error, message.to_string()), |it, cause| it.with_field("cause", cause))
 }
 

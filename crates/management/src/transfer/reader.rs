@@ -84,9 +84,6 @@ impl ExportReader {
         dir: &Path,
     ) -> Result<(ExportReader, ImportedData, OwnSections), ExportError> {
         let mut json = unwrap_answer(JsonFile::open(source, dir)?, dir)?;
-        if let Some(why) = (!json.has("version")).then(|| json.foreign_format()).flatten() {
-            return Err(ExportError::Invalid(why));
-        }
         json.override_with(env, dir)?;
         let fields = SHORT_FIELDS.into_iter().map(|name| Ok((name.to_owned(), json.value(name)?)));
         let mut short = Value::Object(fields.collect::<Result<_, ExportError>>()?);

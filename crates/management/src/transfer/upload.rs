@@ -8,7 +8,7 @@ use platform::Clock;
 use serde_json::{Map, Value};
 
 use super::exports::{Export, Exports};
-use super::json_file::{JsonFile, NotJson};
+use super::json_file::JsonFile;
 use super::reader::ExportReader;
 use super::spool::{CHUNK_BYTES, Source, Spool, first_bytes, read_up_to};
 use super::{Accounts, Job, failed, import_failed, refusal};
@@ -31,7 +31,7 @@ impl Envelope {
     /// This blocks.
     pub fn read(body: Source, exports: &Exports) -> Result<Envelope> {
         let dir = &exports.data_dir;
-        let mut json = JsonFile::open(body, dir).map_err(emqx4::ExportError::from)?;
+        let mut json = JsonFile::open(body, dir)?;
         let mut fields = Map::new();
         for name in ["filename", "node", "encoding", "path", "env", "restore_deleted"] {
             fields.insert(name.to_owned(), json.value(name)?);
@@ -69,9 +69,8 @@ impl Job {
         let name = filename.unwrap_or(&new);
         let is_valid = name.ends_with(".json") && self.exports.is_valid_name(name);
         match JsonFile::open(text, &self.exports.data_dir) {
-            Err(NotJson::Foreign(why)) => Err(refusal("foreign_file", why)),
             _ if !is_valid => Err(refusal("bad_filename", "a name that ends in .json is needed, without a directory")),
-            Err(NotJson::Syntax(why)) => Err(refusal("bad_json", why)),
+            Err(why) => Err(refusal("bad_json", why)),
             Ok(json) => {
                 self.exports.create(name, at, |out| io::copy(&mut json.into_source()?, out).map(drop)).map_err(failed)
             }

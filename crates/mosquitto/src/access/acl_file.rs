@@ -13,15 +13,11 @@ enum Statement<'a> {
     Pattern(Rule),
 }
 
-pub(super) fn read(file: &Place, bytes: &[u8], version: Version, out: &mut Conversion) -> Acl {
+pub(super) fn read(file: &Place, text: &str, version: Version, out: &mut Conversion) -> Acl {
     let mut acl = Acl { checks_subscriptions: false, has_shared_subscriptions: true, ..Acl::default() };
-    if bytes.contains(&0) {
-        out.refuse(file, "this is no ACL file: it is binary, or is saved as UTF-16");
-        return acl;
-    }
     let mut user = None;
-    for (number, line) in (1..).zip(bytes.split(|byte| *byte == b'\n')) {
-        if matches!(line.trim_ascii(), [] | [b'#', ..]) {
+    for (number, line) in (1..).zip(text.split('\n')) {
+        if matches!(line.trim_ascii().as_bytes(), [] | [b'#', ..]) {
             continue;
         }
         let place = || Place { line: Some(number), ..file.clone() };
@@ -65,13 +61,11 @@ pub(super) fn read(file: &Place, bytes: &[u8], version: Version, out: &mut Conve
 
 /// Parses a line that is no comment. Only spaces separate its words. An error does not repeat the line, as the file may be a
 /// password file by mistake.
-fn parse_line(line: &[u8]) -> Result<Statement<'_>, &'static str> {
-    let line = str::from_utf8(line).map_err(|_| "the line is not UTF-8")?.trim_end_matches(is_blank);
-    match split_word(line) {
+fn parse_line(line: &str) -> Result<Statement<'_>, &'static str> {
+    match split_word(line.trim_end_matches(is_blank)) {
         ("user", Some(name)) if auth::is_valid_name(trim_blanks(name)) => Ok(Statement::User(trim_blanks(name))),
         ("topic", Some(rest)) => parse_rule(rest).map(Statement::Topic),
         ("pattern", Some(rest)) => parse_rule(rest).map(Statement::Pattern),
-        (word, _) if word.starts_with('\u{feff}') => Err("the file begins with a byte order mark: save it without"),
         _ => Err("the line is none of `user NAME`, `topic [ACCESS] TOPIC` and `pattern [ACCESS] TOPIC`, with spaces"),
     }
 }

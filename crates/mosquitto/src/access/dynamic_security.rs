@@ -40,14 +40,14 @@ pub(super) fn rule_budget() -> Budget {
 /// `fallback` is the ACL file that Mosquitto asks after the plugin.
 pub(super) fn read(
     place: &Place,
-    bytes: &[u8],
+    text: &str,
     fallback: Option<&Acl>,
     version: Version,
     now: Epoch,
     budget: &Budget,
     out: &mut Conversion,
 ) -> ((Users, WithoutLogin), Acl) {
-    let converted = File::parse(bytes).map_err(|(line, cause)| (Place { line: Some(line), ..place.clone() }, cause));
+    let converted = File::parse(text).map_err(|(line, cause)| (Place { line: Some(line), ..place.clone() }, cause));
     let converted = converted.and_then(|mut file| {
         // An ACL file grants each SUBSCRIBE and UNSUBSCRIBE that reaches it.
         file.defaults.subscribe |= fallback.is_some();

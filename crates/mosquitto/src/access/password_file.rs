@@ -21,7 +21,7 @@ pub(super) type Users = BTreeMap<String, User>;
 pub(super) fn read(file: &Place, bytes: &[u8], now: Epoch, out: &mut Conversion) -> Users {
     let mut users = Users::new();
     if bytes.contains(&0) {
-        out.refuse(file, "this is no password file: it is binary, or is saved as UTF-16");
+        out.refuse(file, "Mosquitto reads no UTF-16. Save the file as UTF-8");
         return users;
     }
     for (number, line) in (1..).zip(bytes.split(|byte| *byte == b'\n')) {

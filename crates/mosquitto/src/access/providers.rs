@@ -115,14 +115,16 @@ impl Providers {
         }
         let (_, bytes) = conf.read_file(line, out)?;
         let file = Place { file: path, line: None };
+        let text = crate::conf::decode(&file, &bytes, out)?;
         let mut without_login = WithoutLogin::new();
         let (users, acl) = match format {
+            // Mosquitto follows no byte-order mark, and a line by which it has admitted nobody must admit nobody here.
             Format::Passwords => (Some(password_file::read(&file, &bytes, now, out)), None),
-            Format::Acl(version) => (None, Some(acl_file::read(&file, &bytes, version, out))),
+            Format::Acl(version) => (None, Some(acl_file::read(&file, &text, version, out))),
             Format::DynamicSecurity(fallback) => {
                 let fallback = fallback.and_then(|index| self.all[index].acl.as_ref());
                 let ((users, others), acl) =
-                    dynamic_security::read(&file, &bytes, fallback, conf.version, now, &self.rule_budget, out);
+                    dynamic_security::read(&file, &text, fallback, conf.version, now, &self.rule_budget, out);
                 without_login = others;
                 (Some(users), Some(acl))
             }

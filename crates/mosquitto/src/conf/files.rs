@@ -4,6 +4,8 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use config::text_file::{self, Comments};
+
 use super::{Conf, Line};
 use crate::conversion::{Conversion, NewFile};
 
@@ -212,10 +214,10 @@ fn is_hashed_name(name: &str) -> bool {
 }
 
 fn append_certificates(file: &[u8], bundle: &mut String) {
-    let text = String::from_utf8_lossy(file);
+    let text = text_file::decode(file, Comments::Pem).unwrap_or_default();
     let mut is_inside = false;
     // A certificate whose first line is commented out is not trusted.
-    for line in text.trim_start_matches('\u{feff}').lines().map(str::trim_end) {
+    for line in text.lines().map(str::trim_end) {
         is_inside |= line == CERTIFICATE_BEGIN;
         if is_inside {
             bundle.extend([line, "\n"]);

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::HashMap;
 use std::path::Path;
 
-use config::text_file;
+use config::text_file::{self, Comments};
 
 use super::options::{self, Scope};
 use super::{Block, Conf, Line, Listener, Plugin, Section, files};
@@ -92,7 +92,7 @@ impl Parser<'_> {
         self.files.spend(1)?;
         let bytes = files::read_regular_file(path, files::CONF_BYTES_MAX).map_err(|why| why.to_string())?;
         self.bytes.spend(bytes.len())?;
-        text_file::decode_keeping_line_ends(&bytes, Some('#'))
+        text_file::decode_keeping_line_ends(&bytes, Comments::Lines)
     }
 
     fn read_file(&mut self, path: &Path, mut position: Position) {

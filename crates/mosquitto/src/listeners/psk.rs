@@ -2,9 +2,7 @@
 
 use std::collections::HashSet;
 
-use config::text_file;
-
-use crate::conf::{Conf, Line};
+use crate::conf::{Conf, Line, decode};
 use crate::conversion::{Conversion, NewFile, Place};
 
 /// The most digits that a key of ours can have.
@@ -43,10 +41,7 @@ pub(super) fn convert(conf: &Conf, out: &mut Conversion) {
 /// Returns the keys of a `psk_file` in the form of our file.
 fn read_keys(conf: &Conf, line: &Line, out: &mut Conversion) -> Option<String> {
     let (file, bytes) = conf.read_file(line, out)?;
-    let text = text_file::decode_keeping_line_ends(&bytes, Some('#'));
-    let text = text
-        .map_err(|why| out.refuse(&Place { file: file.clone(), line: None }, format!("cannot be read: {why}")))
-        .ok()?;
+    let text = decode(&Place { file: file.clone(), line: None }, &bytes, out)?;
     let (mut keys, mut identities) = ("[hex]\n".to_owned(), HashSet::new());
     for (number, text) in (1..).zip(text.split('\n')) {
         let Some((identity, key)) = text.split_once(':').filter(|_| !text.starts_with('#')) else { continue };

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use config::text_file;
+use config::text_file::{self, Comments};
 use openssl::error::ErrorStack;
 use openssl::pkey::{Id, PKey, Private};
 use openssl::provider::Provider;
@@ -76,7 +76,7 @@ pub fn read_chain(path: &Path) -> Result<Vec<X509>, TlsError> {
     let wrong = |cause: String| TlsError::file(path, cause);
     let chain = X509::stack_from_pem(text.as_bytes()).map_err(|why| wrong(openssl_error_text(&why)))?;
     if chain.is_empty() {
-        return Err(TlsError::not_pem(path, "it holds no certificate"));
+        return Err(TlsError::file(path, "it holds no certificate in PEM"));
     }
     Ok(chain)
 }
@@ -99,19 +99,18 @@ fn read_private_key(path: &Path, password: Option<&str>) -> Result<PKey<Private>
         let cause = match (is_encrypted, password) {
             (true, None) => "the key is encrypted; set key_password".to_owned(),
             (true, Some(_)) => "key_password does not open it".to_owned(),
-            (false, _) if !text.contains("PRIVATE KEY-----") => "it holds no private key".to_owned(),
+            (false, _) if !text.contains("PRIVATE KEY-----") => "it holds no private key in PEM".to_owned(),
             (false, _) => openssl_error_text(&why),
         };
-        TlsError::not_pem(path, cause)
+        TlsError::file(path, cause)
     })
 }
 
-/// Reads a PEM file.
-fn read_pem(path: &Path) -> Result<String, TlsError> {
-    let wrong = |cause: String| TlsError::file(path, cause);
-    let bytes = std::fs::read(path).map_err(|why| wrong(why.to_string()))?;
-    // Comments between the PEM blocks may have any encoding.
-    Ok(text_file::decode(&bytes, None).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))
+pub(super) fn read_pem(path: &Path) -> Result<String, TlsError> {
+    text_file::read(path, Comments::Pem).map_err(|why| match why.kind() {
+        std::io::ErrorKind::InvalidData => TlsError::file(path, format!("PEM is expected, and {why}")),
+        _ => TlsError::file(path, why),
+    })
 }
 
 /// Returns OpenSSL's text for the first error of the stack.
@@ -164,8 +163,10 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "\u{feff}no PEM\n").expect("written");
         let said = |why: TlsError| why.to_string();
-        assert!(said(read_chain(file.path()).expect_err("none")).ends_with("it holds no certificate"));
-        assert!(said(read_private_key(file.path(), None).expect_err("none")).ends_with("it holds no private key"));
+        assert!(said(read_chain(file.path()).expect_err("none")).ends_with("it holds no certificate in PEM"));
+        assert!(
+            said(read_private_key(file.path(), None).expect_err("none")).ends_with("it holds no private key in PEM")
+        );
         assert!(said(read_chain(Path::new("/no/such.pem")).expect_err("none")).contains("/no/such.pem"));
     }
 }

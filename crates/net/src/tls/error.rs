@@ -3,8 +3,6 @@
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use config::foreign_file::{self, ExpectedFormat};
-
 /// Reason why TLS could not be set up.
 #[derive(Debug)]
 pub enum TlsError {
@@ -17,14 +15,6 @@ pub enum TlsError {
 impl TlsError {
     pub fn file(path: &Path, cause: impl Display) -> TlsError {
         TlsError::File { path: path.to_owned(), cause: cause.to_string() }
-    }
-
-    /// The error for a file without the expected PEM block. It names the format that the file has instead.
-    pub(super) fn not_pem(path: &Path, cause: impl Display) -> TlsError {
-        let foreign = std::fs::read(path)
-            .ok()
-            .and_then(|bytes| foreign_file::describe_actual_format(&bytes, ExpectedFormat::Pem));
-        TlsError::file(path, foreign.map_or_else(|| cause.to_string(), |why| format!("{cause}: {why}")))
     }
 
     pub(super) fn config(cause: impl Display) -> TlsError {

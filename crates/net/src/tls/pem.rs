@@ -10,6 +10,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
+use super::certificates::read_pem;
 use super::error::TlsError;
 
 /// Reads the certificates of a file for OpenSSL.
@@ -17,8 +18,7 @@ use super::error::TlsError;
 /// # Errors
 /// The file cannot be read, or has no certificate.
 pub fn read_certificates(path: &Path) -> Result<Vec<X509>, TlsError> {
-    let text = std::fs::read(path).map_err(|e| TlsError::file(path, e))?;
-    require_certificates(path, X509::stack_from_pem(&text).map_err(|e| TlsError::file(path, e))?)
+    require_certificates(path, X509::stack_from_pem(read_pem(path)?.as_bytes()).map_err(|e| TlsError::file(path, e))?)
 }
 
 /// Returns the certificates of a file and nothing else of it, for a library that takes PEM.
@@ -29,8 +29,8 @@ pub fn certificates_as_text(path: &Path) -> Result<String, TlsError> {
 
 /// Returns the private key of a file as PEM text. The key must match the first certificate in `certfile`.
 pub fn key_as_text(keyfile: &Path, certfile: &Path) -> Result<String, TlsError> {
-    let key = std::fs::read(keyfile).map_err(|why| TlsError::file(keyfile, why))?;
-    let key = PKey::private_key_from_pem_passphrase(&key, b"").map_err(|why| TlsError::not_pem(keyfile, why))?;
+    let key = read_pem(keyfile)?.into_bytes();
+    let key = PKey::private_key_from_pem_passphrase(&key, b"").map_err(|why| TlsError::file(keyfile, why))?;
     if !read_certificates(certfile)?[0].public_key().is_ok_and(|public| public.public_eq(&key)) {
         return Err(TlsError::file(keyfile, "it is not the key of the certificate"));
     }
@@ -39,7 +39,7 @@ pub fn key_as_text(keyfile: &Path, certfile: &Path) -> Result<String, TlsError> 
 }
 
 fn require_certificates<T>(path: &Path, certificates: Vec<T>) -> Result<Vec<T>, TlsError> {
-    if certificates.is_empty() { Err(TlsError::not_pem(path, "it holds no certificate")) } else { Ok(certificates) }
+    if certificates.is_empty() { Err(TlsError::file(path, "it holds no certificate in PEM")) } else { Ok(certificates) }
 }
 
 pub(super) fn read_chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
@@ -47,26 +47,24 @@ pub(super) fn read_chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, Tl
 }
 
 pub(super) fn read_chain_or_empty(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    CertificateDer::pem_file_iter(path).and_then(Iterator::collect).map_err(|e| TlsError::file(path, e))
+    CertificateDer::pem_slice_iter(read_pem(path)?.as_bytes())
+        .collect::<Result<_, _>>()
+        .map_err(|e| TlsError::file(path, e))
 }
 
 pub(super) fn read_private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
-    PrivateKeyDer::from_pem_file(path).map_err(|e| TlsError::not_pem(path, e))
+    PrivateKeyDer::from_pem_slice(read_pem(path)?.as_bytes()).map_err(|e| TlsError::file(path, e))
 }
 
 /// Reads the CA certificates of a file. Unusable certificates are skipped, because OS bundles contain some.
 pub(super) fn read_root_store(path: &Path) -> Result<RootCertStore, TlsError> {
     let (mut roots, mut unusable) = (RootCertStore::empty(), Vec::new());
-    for certificate in CertificateDer::pem_file_iter(path).map_err(|e| TlsError::file(path, e))? {
-        let added = match certificate {
-            Ok(certificate) => roots.add(certificate).map_err(|e| e.to_string()),
-            Err(error @ rustls::pki_types::pem::Error::Io(_)) => return Err(TlsError::file(path, error)),
-            Err(error) => Err(error.to_string()),
-        };
+    for certificate in CertificateDer::pem_slice_iter(read_pem(path)?.as_bytes()) {
+        let added = certificate.map_err(|e| e.to_string()).and_then(|it| roots.add(it).map_err(|e| e.to_string()));
         unusable.extend(added.err());
     }
     if roots.is_empty() {
-        let cause = unusable.pop().unwrap_or_else(|| "it holds no certificate".into());
+        let cause = unusable.pop().unwrap_or_else(|| "it holds no certificate in PEM".into());
         return Err(TlsError::file(path, cause));
     }
     if let Some(cause) = unusable.first()

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 
 use config::Psk;
-use config::text_file;
+use config::text_file::{self, Comments};
 
 use super::error::TlsError;
 
@@ -40,13 +40,17 @@ impl PreSharedKeys {
             return Ok(PreSharedKeys::default());
         }
         let bytes = std::fs::read(&psk.file).map_err(|why| TlsError::file(&psk.file, why))?;
-        Ok(PreSharedKeys::parse(&bytes, &psk.delimiter))
+        PreSharedKeys::parse(&bytes, &psk.delimiter).map_err(|why| TlsError::file(&psk.file, why))
     }
 
-    fn parse(file: &[u8], delimiter: &str) -> PreSharedKeys {
-        // A file of text may have any encoding and line end that editors write.
-        let text = text_file::decode_keeping_line_ends(file, Some('#'));
-        let bytes = text.as_ref().map_or(file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file), String::as_bytes);
+    fn parse(file: &[u8], delimiter: &str) -> Result<PreSharedKeys, String> {
+        let text = text_file::decode_keeping_line_ends(file, Comments::None);
+        let bytes = match &text {
+            Ok(text) => text.as_bytes(),
+            // A key may have any bytes, but no identity begins with a zero, as UTF-16 without a mark does.
+            Err(why) if file.iter().take(2).any(|byte| *byte == 0) => return Err(why.clone()),
+            Err(_) => file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file),
+        };
         let (mut all, mut form) = (PreSharedKeys::default(), KeyEncoding::Raw);
         // A key may contain a carriage return, so that ends lines only in a file of text that has no line feed.
         let line_end = if text.is_ok() && !bytes.contains(&b'\n') { b'\r' } else { b'\n' };
@@ -67,7 +71,7 @@ impl PreSharedKeys {
                 },
             }
         }
-        all
+        Ok(all)
     }
 
     /// Copies the key of an identity into `buffer` and returns its length; 0 if there is none.
@@ -116,21 +120,22 @@ mod tests {
     #[test]
     fn a_key_of_text_means_the_same_in_every_encoding_and_beside_binary_keys() {
         let text = "# keys\npump 1:1234 \r\n\n\nvalve:a:b\n#7:0x12\nfan:hex:\u{e9}\n";
-        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let utf16: Vec<u8> = [0xfeff].into_iter().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect();
+        assert!(PreSharedKeys::parse(&utf16[2..], ":").is_err_and(|why| why.ends_with("Save the file as UTF-8")));
         let with_binary = ["\u{feff}".as_bytes(), text.as_bytes(), b"other:\xff\n"].concat();
         for file in [text.as_bytes(), text.replace('\n', "\r").as_bytes(), &utf16, &with_binary] {
-            let keys = PreSharedKeys::parse(file, ":");
+            let keys = PreSharedKeys::parse(file, ":").unwrap();
             let found = ["pump 1", "valve", "#7", "fan", "pump"].map(|identity| key(&keys, identity));
             assert_eq!(found, ["1234", "a:b", "0x12", "hex:\u{e9}", ""].map(|it| it.as_bytes().to_vec()));
             assert!(keys.faults.is_empty() && keys.copy_key_into(b"valve", &mut [0; 2]) == 0);
         }
-        assert_eq!(key(&PreSharedKeys::parse(b"a=>b", "=>"), "a"), b"b");
+        assert_eq!(key(&PreSharedKeys::parse(b"a=>b", "=>").unwrap(), "a"), b"b");
     }
 
     #[test]
     fn a_key_may_be_any_bytes_raw_or_in_hexadecimal() {
         let file = b"raw:\xff\0:\r\x80 \ndos:\xfe\t\r\n[hex]\nurn:imei:1:000aFF0d\n# a: b\n[raw]\ntext:00\n";
-        let keys = PreSharedKeys::parse(file, ":");
+        let keys = PreSharedKeys::parse(file, ":").unwrap();
         assert_eq!(key(&keys, "raw"), b"\xff\0:\r\x80 ");
         assert_eq!(key(&keys, "dos"), b"\xfe\t");
         assert_eq!(key(&keys, "urn:imei:1"), b"\0\n\xff\r");
@@ -140,7 +145,7 @@ mod tests {
     #[test]
     fn a_carriage_return_inside_a_key_of_text_belongs_to_the_key() {
         for file in ["a:A\rB\nb:2\n", "a:A\rB\r\nb:2\r\n"] {
-            let keys = PreSharedKeys::parse(file.as_bytes(), ":");
+            let keys = PreSharedKeys::parse(file.as_bytes(), ":").unwrap();
             assert_eq!((key(&keys, "a"), key(&keys, "b"), keys.faults), (b"A\rB".to_vec(), b"2".to_vec(), vec![]));
         }
     }
@@ -148,7 +153,7 @@ mod tests {
     #[test]
     fn an_invalid_line_is_named_without_its_text_and_the_others_count() {
         let file = format!("a:1\nsecret\nb:\nc:{}\n[hex]\nd:123\ne:+1\nf:31\n", "k".repeat(KEY_BYTES_MAX + 1));
-        let keys = PreSharedKeys::parse(file.as_bytes(), ":");
+        let keys = PreSharedKeys::parse(file.as_bytes(), ":").unwrap();
         assert_eq!(["a", "c", "d", "f"].map(|identity| key(&keys, identity).len()), [1, 0, 0, 1]);
         let faults = [
             "line 2: no \":\" between identity and key",

@@ -1,7 +1,6 @@
 //! The text of an event: time, level, message and fields, in one line.
 
 use std::fmt::{Debug, Write};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use tracing::field::{Field, Visit};
 
@@ -127,17 +126,12 @@ fn truncate_chars(text: String, chars_limit: Option<usize>) -> String {
 
 /// Returns the present time in the format of RFC 3339: UTC, with milliseconds.
 pub fn now_as_rfc3339() -> String {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    rfc3339(since.as_millis() as u64)
+    rfc3339(crate::Clock::epoch().0)
 }
 
 /// Formats milliseconds since 1970 in UTC.
 pub fn rfc3339(milliseconds: u64) -> String {
-    let (seconds, ms) = (milliseconds / 1000, milliseconds % 1000);
-    let (days, of_day) = (seconds / 86_400, seconds % 86_400);
-    let [year, month, day] = mqtt::calendar::date_from_epoch_days(days.into());
-    let (hour, minute, second) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
+    format!("{:.3}Z", crate::format::to_utc(milliseconds))
 }
 
 #[cfg(test)]

@@ -52,10 +52,9 @@ impl Objects {
     }
 
     /// Adds the objects of an XML file. On an error nothing is changed, and the error text names the cause.
-    pub fn add_file(&mut self, file: &[u8]) -> Result<(), String> {
-        let text = decode_file_text(file);
+    pub fn add_file(&mut self, text: &str) -> Result<(), String> {
         let options = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
-        let document = Document::parse_with_options(text.trim_start_matches('\u{feff}').trim_start(), options)
+        let document = Document::parse_with_options(text.trim_start(), options)
             .map_err(|error| format!("invalid XML: {error}"))?;
         let mut added = Objects::default();
         children(document.root_element(), "Object").try_for_each(|object| added.add_object(object))?;
@@ -114,20 +113,6 @@ fn insert_if_newer_version<K: Ord, T>(table: &mut BTreeMap<K, (Version, T)>, key
     }
 }
 
-/// Decodes UTF-16, UTF-8 or else Latin-1. The XML declaration is ignored, because editors leave it unchanged.
-fn decode_file_text(file: &[u8]) -> String {
-    let unit = match file {
-        [0xff, 0xfe, ..] | [_, 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, ..] => u16::from_be_bytes,
-        [0xef, 0xbb, 0xbf, ..] => return String::from_utf8_lossy(file).into_owned(),
-        _ => {
-            let latin_1 = |_| file.iter().copied().map(char::from).collect();
-            return str::from_utf8(file).map_or_else(latin_1, str::to_owned);
-        }
-    };
-    String::from_utf16_lossy(&file.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
-}
-
 fn children<'a, 'x>(node: Node<'a, 'x>, name: &'static str) -> impl Iterator<Item = Node<'a, 'x>> {
     node.children().filter(move |child| child.tag_name().name() == name)
 }
@@ -147,6 +132,8 @@ fn parse_id(node: Node, name: &str, text: &str) -> Result<u16, String> {
 
 #[cfg(test)]
 mod tests {
+    use config::text_file::{Comments, decode};
+
     use super::*;
 
     fn file(object: u16, version: &str, items: &[(&str, &str)]) -> String {
@@ -162,7 +149,7 @@ mod tests {
 
     fn with(files: &[&[u8]]) -> Objects {
         let mut objects = Objects::standard();
-        files.iter().for_each(|file| objects.add_file(file).unwrap());
+        files.iter().for_each(|file| objects.add_file(&decode(file, Comments::Xml).unwrap()).unwrap());
         objects
     }
 
@@ -188,12 +175,11 @@ mod tests {
         let expected = with(&[text.as_bytes()]);
         assert_eq!(type_of(&expected, "/3303/1/5700"), Some(ResourceType::Float));
         let marked = format!("\u{feff}{text}");
-        let variants: [Vec<u8>; 9] = [
+        let variants: [Vec<u8>; 8] = [
             marked.clone().into(),
             marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
             marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-            text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            text.chars().map(|c| c as u8).collect(),
+            [text.as_bytes(), b"<!-- \xb0C -->"].concat(),
             format!("\n{text}").replace('\n', "\r\n").into(),
             text.replace("Float", "\n <!-- was Integer --> float\n").into(),
             text.replace("Meter", "<![CDATA[Meter]]>").into(),
@@ -222,7 +208,7 @@ mod tests {
         for (text, cause) in
             [(&*bad_id, "line 4 has the ID \"x\""), ("<LWM2M>", "invalid XML"), ("<html/>", "no <Object>")]
         {
-            let error = objects.add_file(text.as_bytes()).unwrap_err();
+            let error = objects.add_file(&text).unwrap_err();
             assert!(error.contains(cause), "{error}");
         }
         assert!(objects == Objects::standard());

@@ -87,12 +87,12 @@ fn an_object_list_has_only_paths_of_its_text() {
 
 #[test]
 fn only_an_accepted_object_file_changes_the_objects() {
-    let text = "\u{feff}<!DOCTYPE LWM2M [<!ENTITY t 'Float'>]><LWM2M><Object><Name>°</Name><ObjectID>9</ObjectID>\
+    let text = "<!DOCTYPE LWM2M [<!ENTITY t 'Float'>]><LWM2M><Object><Name>°</Name><ObjectID>9</ObjectID>\
                 <ObjectVersion>1.1</ObjectVersion><Resources><Item ID='1'><Type>&t;</Type></Item></Resources></Object></LWM2M>";
-    let samples = [text.into(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()];
+    let samples = [text.into()];
     fuzz("lwm2m object files", 5_000, |random| {
         let mut objects = Objects::default();
-        let outcome = objects.add_file(&random.bytes(&samples, SPECIAL));
+        let outcome = objects.add_file(&String::from_utf8_lossy(&random.bytes(&samples, SPECIAL)));
         assert_eq!(outcome.is_err(), objects == Objects::default());
     });
 }

@@ -1,6 +1,10 @@
 //! Checks everything that a start reads, without starting the node: for `emqx check_conf`, and before a restart.
 
-use config::{BackEnds, Settings};
+use std::io::ErrorKind;
+
+use config::gateways::Options;
+use config::text_file::{self, Comments};
+use config::{BackEnds, Settings, SourcePurpose};
 
 use super::settings::bus_settings;
 use net::tls;
@@ -30,6 +34,7 @@ pub fn check_start_files(settings: &Settings) -> Result<StartCheckResults, Strin
     }
     wrong.extend(auth::check_plugins(settings).err());
     wrong.extend(auth::open_back_ends(settings).err());
+    wrong.extend(check_encodings(settings).err());
     let mut warnings = Vec::new();
     // Without the line and the file, the node starts with the shipped rules.
     let acl_file = auth::acl_file(settings).filter(|file| file.exists() || settings.values.text("acl_file").is_some());
@@ -54,6 +59,27 @@ pub fn check_start_files(settings: &Settings) -> Result<StartCheckResults, Strin
     } else {
         Err([wrong, closed].concat().join("\n"))
     }
+}
+
+/// Refuses a file in another encoding among those whose other faults only make a log line. The node would run without all of it.
+pub(super) fn check_encodings(settings: &Settings) -> Result<(), String> {
+    let sources = settings.back_ends.built_in(SourcePurpose::Login).filter(|(source, _)| source.is_enabled);
+    let logins = sources.flat_map(|(_, users)| &users.bootstrap_file).chain(&settings.management.bootstrap_apps_file);
+    let mut files = Vec::from_iter(logins.map(|file| (file.clone(), Comments::None)));
+    for gateway in &settings.gateways {
+        if let Options::Lwm2m(options) = &gateway.options {
+            files.extend(gateways::xml_files(&options.xml_dir).into_iter().flatten().map(|file| (file, Comments::Xml)));
+        }
+    }
+    // Reading a pipe might never end.
+    files.iter().filter(|(file, _)| file.is_file()).try_for_each(|(file, comments)| {
+        match text_file::read(file, *comments) {
+            Err(why) if why.kind() == ErrorKind::InvalidData => {
+                Err(format!("{} cannot be read: {why}", file.display()))
+            }
+            _ => Ok(()),
+        }
+    })
 }
 
 fn skipped_keys(settings: &Settings) -> Vec<String> {

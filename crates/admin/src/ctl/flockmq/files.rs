@@ -16,6 +16,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::{fmt, fs};
 
+use config::text_file::{self, Comments};
 use management::manifest::document::BYTES_MAX;
 use management::manifest::owners::Section;
 use management::manifest::plan::Problem;
@@ -81,7 +82,7 @@ impl Files {
         let (mut faults, mut budget, mut bytes_left) = (Vec::new(), Budget::default(), BYTES_MAX);
         for path in &paths {
             let bytes = read_bytes(path, bytes_left).and_then(|bytes| bytes.ok_or_else(too_large));
-            let text = bytes.and_then(|bytes| config::text_file::decode(&bytes, Some('#')));
+            let text = bytes.and_then(|bytes| text_file::decode(&bytes, Comments::Parser(yaml::first_replaced_value)));
             let (text, file) = (text.map_err(|why| whole(path, why))?, path.display().to_string().into());
             bytes_left = bytes_left.saturating_sub(text.len());
             files.reader.directory = path.parent().unwrap_or(Path::new("")).to_owned();

@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use auth::user_file::ESCAPED_COLUMN;
+use csv::{QuoteStyle, WriterBuilder};
 use management::access::user_import::PlannedUser;
 use serde::Serialize;
 
@@ -38,34 +39,40 @@ impl Row {
     fn looks_like_formula(&self) -> bool {
         self.user_id.trim_start().starts_with(['=', '+', '-', '@'])
     }
-
-    fn line(&self, has_owners: bool, has_escapes: bool) -> String {
-        let name = format!("{}{}", if self.looks_like_formula() { "'" } else { "" }, self.user_id);
-        let needs_quotes = name.contains(|letter: char| letter.is_whitespace() || "\",;".contains(letter));
-        let name = if needs_quotes { format!("\"{}\"", name.replace('"', "\"\"")) } else { name };
-        let escaped = if has_escapes { format!(",{}", self.looks_like_formula()) } else { String::new() };
-        let owner = format!(",{},{}", self.tenant.as_deref().unwrap_or_default(), self.is_platform);
-        let owner = if has_owners { &owner } else { "" };
-        format!("{name},{},{}{owner}{escaped}\n", self.password, self.is_superuser)
-    }
 }
 
 /// Writes a new file that only its owner can read, and syncs it. Returns a remark for the operator.
 pub(super) fn write(path: &Path, rows: &[Row]) -> io::Result<Option<String>> {
-    // Excel reads UTF-8 only after a byte order mark.
-    let mark = if rows.iter().all(|row| row.user_id.is_ascii()) { "" } else { "\u{feff}" };
     let has_escapes = rows.iter().any(Row::looks_like_formula);
-    let escaped = if has_escapes { format!(",{ESCAPED_COLUMN}") } else { String::new() };
-    let has_owners = rows.iter().any(|row| row.tenant.is_some() || row.is_platform);
-    let owner = if has_owners { ",tenant,is_platform" } else { "" };
-    let mut text = format!("{mark}user_id,password,is_superuser{owner}{escaped}\n");
-    text.extend(rows.iter().map(|row| row.line(has_owners, has_escapes)));
+    let text = to_csv(rows, has_escapes)?;
     let path = std::path::absolute(path)?;
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
-    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).inspect_err(|_| drop(fs::remove_file(&path)))?;
+    file.write_all(&text).and_then(|()| file.sync_all()).inspect_err(|_| drop(fs::remove_file(&path)))?;
     // Some file systems cannot sync a directory.
     drop(File::open(path.parent().unwrap_or(&path)).and_then(|directory| directory.sync_all()));
     let remark =
         "In the new file a ' precedes each name that a spreadsheet would run as a formula. It is no part of the name.";
     Ok(has_escapes.then(|| remark.to_owned()))
+}
+
+fn to_csv(rows: &[Row], has_escapes: bool) -> io::Result<Vec<u8>> {
+    // Excel reads UTF-8 only after a byte order mark.
+    let mark = if rows.iter().all(|row| row.user_id.is_ascii()) { "" } else { "\u{feff}" };
+    // Without quotes an import drops the blanks around a name, and a spreadsheet may split it at its own separator.
+    let needs_quotes = |row: &Row| row.user_id.trim() != row.user_id || row.user_id.contains([';', '\t']);
+    let style = if rows.iter().any(needs_quotes) { QuoteStyle::Always } else { QuoteStyle::Necessary };
+    let mut out = WriterBuilder::new().quote_style(style).from_writer(Vec::from(mark));
+    let has_owners = rows.iter().any(|row| row.tenant.is_some() || row.is_platform);
+    let mut write = |cells: [&str; 6]| {
+        let shown = cells.into_iter().zip([true, true, true, has_owners, has_owners, has_escapes]);
+        out.write_record(shown.filter_map(|(cell, is_shown)| is_shown.then_some(cell)))
+    };
+    write(["user_id", "password", "is_superuser", "tenant", "is_platform", ESCAPED_COLUMN])?;
+    for row in rows {
+        let name = format!("{}{}", if row.looks_like_formula() { "'" } else { "" }, row.user_id);
+        let [superuser, platform, escaped] =
+            [row.is_superuser, row.is_platform, row.looks_like_formula()].map(|it| it.to_string());
+        write([&name, &row.password, &superuser, row.tenant.as_deref().unwrap_or_default(), &platform, &escaped])?;
+    }
+    out.into_inner().map_err(|error| error.into_error())
 }

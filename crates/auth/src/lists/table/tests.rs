@@ -14,7 +14,7 @@ fn a_table_is_the_same_however_it_was_saved() {
     let mut files = vec![
         utf16(&format!("\u{feff}{}", plain.replace(',', "\t").replace('\n', "\r\n")), u16::to_le_bytes),
         utf16(&format!("\u{feff}{plain}"), u16::to_be_bytes),
-        b"user_id;password\r\nj\xf6rg;5\x80\r\n007;x\r\n\x1a".to_vec(),
+        "user_id;password\r\njörg;5€\r\n007;x\r\n\x1a".into(),
     ];
     files.extend(
         [
@@ -48,27 +48,31 @@ fn an_error_names_the_line_and_quotes_no_cell() {
         (b"user_id,password,Password\n", "f, line 1: there are two columns password"),
         (b"user_id,password\n\"a\nb\",c\nd,secret,e\n", "f, line 4: it has more than 2 cells"),
         (b"user_id,password\n\na,\"secret\nb,c\n", "f, line 3: a quote is not closed"),
-        (b"user_id,password\na,\"a\"secret\n", "f, line 2: text follows a closing quote"),
+        (b"user_id,password\na,\"a\"secret\n", "f, line 2: a quote is not closed, or has text beside it"),
+        (b"user_id,password\na,\"secret\nb,\"secret\nc,d\n", "f, line 2: a quote is not closed"),
+        (b"user_id,password\na,\"secret\nb,\"secret\"\n", "f, line 2: a quote is not closed"),
+        (b"user_id,password\na,\"secret", "f, line 2: a quote is not closed"),
+        (b"user_id,password\na,\"secret\"\"", "f, line 2: a quote is not closed"),
+        (b"user_id,password,note\na, \"secret,secret\"\n", "f, line 2: a quote is not closed"),
+        (
+            b"sep=;\r\nFleet\r\n\r\nuser_id;password\r\n\r\n;\r\n\r\na;secret;c\r\n",
+            "f, line 8: it has more than 2 cells",
+        ),
+        (b"user_id;password\r\nj\xf6rg;secret\r\n", "f: line 2 is not UTF-8 text. Save the file as UTF-8"),
+        (b"u\0s\0e\0r\0", "f: line 1 is not UTF-8 text. Save the file as UTF-8"),
         (b"user_id,password\n\xc3\xb6,a\n\xf6,secret\n", "f: line 3 is not UTF-8"),
         (b"[\n{\"user_id\": \"a\"},\n\"secret\"]", "f, line 3: item 2: it is no object"),
         (b"[{\"user_id\": \"a\",\n\"password\": secret}]", "f, line 2: invalid JSON"),
         (b"[{\"password\": [\"secret\"]}]", "f, line 1: item 1: password must be a text"),
         (b"{\"password\": \"secret\"}", "f: JSON must be a list"),
-        (b"PK\x03\x04\x14\0", "f: it is a ZIP archive or an office document; save the table as CSV"),
+        (
+            b"PK\x03\x04\x14\0",
+            "f: line 1 is not UTF-8 text. Save the file as UTF-8. In Excel that is the type CSV UTF-8",
+        ),
     ] {
         let message = cells(file).expect_err(start);
         assert!(message.starts_with(start) && !message.contains("secret"), "{message}");
     }
-}
-
-#[test]
-fn a_guessed_encoding_is_named_in_the_notes_and_in_an_error() {
-    let unmarked: Vec<u8> = "user_id,password\na,b".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let notes = |bytes: &[u8]| read(bytes, COLUMNS).expect("a table").notes.concat();
-    assert!(notes(&unmarked).ends_with("read as UTF-16."));
-    assert!(notes(b"user_id,password\n\xc8\xe2,b").ends_with("read as Windows-1252."));
-    assert_eq!(notes(b"user_id,password\na,b"), "");
-    assert!(cells(b"user_id,password\n\xc8\xe2,b,c").is_err_and(|why| why.ends_with("read as Windows-1252)")));
 }
 
 #[test]

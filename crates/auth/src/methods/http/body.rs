@@ -4,7 +4,6 @@
 //! The content type is ignored, as many services send a wrong one. A body can deny a client, but cannot overrule a denying
 //! status.
 
-use config::text_file;
 use net::http::BODY_BYTES_MAX;
 use serde_json::{Map, Value};
 
@@ -36,9 +35,8 @@ const DENIALS: &str =
 impl Body {
     pub fn parse(bytes: &[u8]) -> Body {
         let text = match bytes {
-            [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] | [_, 0, _, 0, ..] | [0, _, 0, ..] => {
-                text_file::decode(bytes, None).unwrap_or_default().into()
-            }
+            [0xFF, 0xFE, ..] | [_, 0, _, 0, ..] => String::from_utf16le_lossy(bytes).into(),
+            [0xFE, 0xFF, ..] | [0, _, 0, ..] => String::from_utf16be_lossy(bytes).into(),
             _ => String::from_utf8_lossy(bytes),
         };
         let text = text.trim_start_matches(|it: char| it == '\u{feff}' || it.is_whitespace()).trim_end();

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use aws_lc_rs::hmac;
 use aws_lc_rs::signature::{self, ParsedPublicKey, VerificationAlgorithm};
-use config::foreign_file::{self, ExpectedFormat};
+use config::text_file::{self, Comments};
 use openssl::error::ErrorStack;
 use openssl::hash::MessageDigest;
 use openssl::pkey::{Id, PKey, Public};
@@ -97,7 +97,7 @@ pub(crate) fn from_secret(secret: &[u8]) -> impl Iterator<Item = Key> {
 /// # Errors
 /// The reason why the file cannot be used.
 pub(crate) fn read(path: &Path) -> Result<Vec<Key>, String> {
-    let keys = from_pem(&std::fs::read(path).map_err(|why| why.to_string())?)?;
+    let keys = from_pem(text_file::read(path, Comments::Pem).map_err(|why| why.to_string())?.as_bytes())?;
     if keys.iter().any(Key::is_short_rsa_key) {
         tracing::warn!(file = %path.display(), "auth.jwt.pubkey has less than 2,048 bits and should be replaced");
     }
@@ -110,10 +110,7 @@ pub(crate) fn from_pem(text: &[u8]) -> Result<Vec<Key>, String> {
     let certificate = || X509::from_pem(text)?.public_key();
     let private = || PKey::private_key_from_pem_passphrase(text, b"")?.public_key_to_der();
     let public = || PKey::public_key_from_pem(text).or_else(|_| rsa()).or_else(|_| certificate())?.public_key_to_der();
-    let no_key = |_| {
-        foreign_file::describe_actual_format(text, ExpectedFormat::Pem)
-            .unwrap_or_else(|| "it has no public key in PEM format".to_owned())
-    };
+    let no_key = |_| "it has no public key in PEM format";
     from_public_key(&public().or_else(|_| private()).map_err(no_key)?)
 }
 

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use auth::{Account, AccountKind, Role, passwords};
-use config::foreign_file::{self, ExpectedFormat};
-use config::text_file;
+use config::text_file::{self, Comments};
 
 use super::writer::{AccountChange, AccountSecret, validate_account_name};
 use super::{Accounts, BOOTSTRAP_WITH_TENANT, derived_id};
@@ -40,11 +39,7 @@ impl Accounts {
             self.bootstrap_ids.write().clear();
             return;
         };
-        // Reject a password file of Mosquitto: it has the same form, and its hashes would become secrets of administrators.
-        let read = text_file::read(file, None).map_err(|error| error.to_string());
-        let text = match read.and_then(|text| {
-            foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Accounts).map_or(Ok(text), Err)
-        }) {
+        let text = match text_file::read(file, Comments::None) {
             Ok(text) => text,
             Err(error) => {
                 tracing::error!(file = %file.display(), %error, "management.bootstrap_apps_file cannot be read");
@@ -127,7 +122,8 @@ struct ConfiguredApplication<'a> {
 /// Reads `id:secret`. The secret may have colons.
 fn parse_application(line: &str) -> std::result::Result<ConfiguredApplication<'_>, &'static str> {
     let is_valid = |(id, secret): &(&str, &str)| validate_account_name(id).is_ok() && !secret.is_empty();
-    let (id, secret) = line.split_once(':').filter(is_valid).ok_or("it is not id:secret")?;
+    let (id, secret) =
+        line.split_once(':').filter(is_valid).filter(is_of_no_other_format).ok_or("it is not id:secret")?;
     Ok(ConfiguredApplication { id, secret, name: "bootstraped".to_owned(), role: None })
 }
 
@@ -135,10 +131,20 @@ fn parse_application(line: &str) -> std::result::Result<ConfiguredApplication<'_
 fn parse_api_key(line: &str) -> std::result::Result<ConfiguredApplication<'_>, &'static str> {
     let mut fields = line.splitn(3, ':');
     let (id, secret) = (fields.next().unwrap_or_default(), fields.next().unwrap_or_default());
-    if !auth::is_valid_name(id) || id.is_empty() || id.starts_with('#') || secret.is_empty() {
+    if !auth::is_valid_name(id)
+        || id.is_empty()
+        || id.starts_with('#')
+        || secret.is_empty()
+        || !is_of_no_other_format(&(id, secret))
+    {
         return Err("it is not key:secret or key:secret:role");
     }
     let role = fields.next().map(|word| Role::parse(word).ok_or("the role is not viewer, operator or administrator"));
     let name = format!("from_bootstrap_file_{}", derived_id(id));
     Ok(ConfiguredApplication { id, secret, name, role: role.transpose()? })
+}
+
+/// The lines of YAML, of JSON and of Mosquitto's passwords have colons too. A wrong file must make no administrators.
+fn is_of_no_other_format((id, secret): &(&str, &str)) -> bool {
+    !id.contains([' ', '"']) && ![" ", "$6$", "$7$", "$argon2id$"].iter().any(|start| secret.starts_with(start))
 }

@@ -113,8 +113,8 @@ pub(super) struct Member {
 impl File {
     /// # Errors
     /// The line and the cause. The cause has no value of the file, which might be a password.
-    pub fn parse(bytes: &[u8]) -> Result<File, (usize, String)> {
-        serde_json::from_slice(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes)).map_err(|error| {
+    pub fn parse(text: &str) -> Result<File, (usize, String)> {
+        serde_json::from_str(text).map_err(|error| {
             let text = error.to_string();
             let names_field =
                 ["unknown field", "missing field", "duplicate field"].iter().any(|it| text.starts_with(it));

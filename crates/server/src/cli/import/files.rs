@@ -6,6 +6,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
+use std::str::Utf8Chunk;
 
 use platform::{Clock, atomic_file};
 
@@ -54,10 +55,14 @@ impl ImportedFiles {
         for (path, content) in &mut self.0 {
             if let FileContent::Bytes { bytes, .. } = content
                 && is_conf(path)
-                && let Ok(text) = std::str::from_utf8(bytes)
             {
-                let dirs = PACKAGE_DIRS.into_iter().chain([(etc.as_str(), "etc"), (data.as_str(), "data")]);
-                *bytes = dirs.fold(text.to_owned(), |text, (old, new)| replace_dir(&text, old, new)).into_bytes();
+                // A comment may be in a code page, and keeps its bytes.
+                let rewrite = |part: Utf8Chunk| {
+                    let dirs = PACKAGE_DIRS.into_iter().chain([(etc.as_str(), "etc"), (data.as_str(), "data")]);
+                    let text = dirs.fold(part.valid().to_owned(), |text, (old, new)| replace_dir(&text, old, new));
+                    [text.as_bytes(), part.invalid()].concat()
+                };
+                *bytes = bytes.utf8_chunks().flat_map(rewrite).collect();
             }
         }
         self

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use config::secrets::is_secret;
-use config::{Origin, SHIPPED_COOKIE, Settings, text_file};
+use config::text_file::{self, Comments};
+use config::{Origin, SHIPPED_COOKIE, Settings};
 use mosquitto::{Conversion, Setting};
 
 use super::super::installation::Installation;
@@ -52,7 +53,7 @@ pub(super) fn wanted_settings(
         if before.values.text(key).map_or(key == "node.cookie", |value| value == shipped) {
             let file = install.root.join(etc::secret_file(key));
             // The secret of an earlier import stays, because other nodes may have it already.
-            let earlier = text_file::read(&file, None).ok().filter(|text| !text.trim().is_empty());
+            let earlier = text_file::read(&file, Comments::None).ok().filter(|text| !text.trim().is_empty());
             let secret = earlier.unwrap_or_else(|| format!("{:032x}", u128::from_ne_bytes(platform::random::bytes())));
             wanted.insert(key.to_owned(), own(secret.trim()));
             report

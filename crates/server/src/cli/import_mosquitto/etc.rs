@@ -5,7 +5,8 @@ use std::path::{Component, Path, PathBuf};
 use std::{fs, io};
 
 use config::secrets::is_secret;
-use config::{shipped, text_file};
+use config::shipped;
+use config::text_file::{self, Comments};
 use mosquitto::{Conversion, NewFile, Setting};
 
 use super::super::installation::Installation;
@@ -82,7 +83,7 @@ impl EtcFiles {
 
     fn read_settings_file(&mut self, path: &str) -> Result<(), String> {
         let file = self.root.join(path);
-        let text = match text_file::read(&file, Some('#')) {
+        let text = match text_file::read(&file, Comments::Lines) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && path != MAIN => return Ok(()),
             read => read.map_err(|error| format!("{} cannot be read: {error}", file.display()))?,
         };

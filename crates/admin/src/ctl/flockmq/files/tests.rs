@@ -52,7 +52,7 @@ fn files_as_people_save_them_give_the_same_manifest() {
         clean.replace('\n', "\r\n").into_bytes(),
         clean.replace('\n', " \r").into_bytes(),
         format!("---\n{}...\n---\n", clean.replace("users:", "---\nusers:")).into_bytes(),
-        [b"# Ger\xe4te\n", clean.trim_end().as_bytes()].concat(),
+        [b"# Ger\xe4te\n", clean.trim_end().as_bytes(), b" # Pump\xe9"].concat(),
         utf16(clean),
         json.into(),
     ];

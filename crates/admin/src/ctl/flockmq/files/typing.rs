@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 
 use config::cluster_values::{self, exists, normalize_boolean_word};
 use config::secrets::{HIDDEN, is_secret, is_secret_name};
+use config::text_file::{self, Comments};
 use integration::defaults::{action_fields, resource_fields};
 use integration::form::{Field, FieldKind};
 use management::manifest::entries::Manifest;
@@ -341,10 +342,8 @@ impl Reader {
 
 fn read_secret_file(path: &std::path::Path) -> Result<String, String> {
     let bytes = super::read_bytes(path, SECRET_BYTES_MAX)?.ok_or("it is too large")?;
-    // Some ciphertexts would pass for UTF-16.
-    let is_binary = bytes.contains(&0) && secrets::check_decrypted(&bytes).is_err();
-    let text = config::text_file::decode(&bytes, None).ok().filter(|_| !is_binary);
-    text.ok_or_else(|| "it is encrypted, or no text in UTF-8. NAME_file and NAME_env need the plain secret".to_owned())
+    text_file::decode(&bytes, Comments::None)
+        .map_err(|_| "it is encrypted, or no text in UTF-8. NAME_file and NAME_env need the plain secret".to_owned())
 }
 
 const NO_VALUE: &str = "a field has no value. A space must follow its colon, and a text with a comma needs quotes";

@@ -304,3 +304,23 @@ fn with_joined_surrogates(text: &str) -> String {
     }
     joined + rest
 }
+
+/// Returns the first line that has U+FFFD in a value. [`parse`] reports a text that is no YAML.
+pub fn first_replaced_value(text: &str) -> Option<usize> {
+    let is_replaced = |event: &Event| matches!(event, Event::Scalar(value, ..) if value.contains('\u{fffd}'));
+    let json = json_as_yaml(text.to_owned()).ok()?;
+    let (_, span) = Parser::new_from_str(&json).map_while(Result::ok).find(|(event, _)| is_replaced(event))?;
+    let mut lines = (1..).zip(text.lines()).skip(span.start.line().saturating_sub(1));
+    Some(lines.find(|(_, line)| line.contains('\u{fffd}')).map_or(span.start.line(), |(number, _)| number))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hash_in_a_block_of_text_begins_no_comment() {
+        assert_eq!(first_replaced_value("a: it's # \u{fffd}\nsql: |\n  x\n  # \u{fffd}\n"), Some(4));
+        assert_eq!(first_replaced_value("a: it's # \u{fffd}\n"), None);
+    }
+}

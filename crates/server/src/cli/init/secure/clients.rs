@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
+use config::text_file::{self, Comments};
 use net::tls::installation::KeyKind;
 
 use super::certificates::{HOST_DAYS, Identity, as_pem, new_key};
@@ -102,7 +103,7 @@ fn is_head_line(line: &str) -> bool {
 /// A file has one name in each line. Also returns its head line, if it has one.
 fn read_names(given: &[&str], file: Option<&str>) -> Result<(BTreeSet<String>, Option<String>), String> {
     let read = |file| {
-        config::text_file::read(Path::new(file), Some('#')).map_err(|error| format!("{file} cannot be read: {error}"))
+        text_file::read(Path::new(file), Comments::Lines).map_err(|error| format!("{file} cannot be read: {error}"))
     };
     let text = file.map(read).transpose()?.unwrap_or_default();
     let lines = text.lines().map(str::trim).zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
