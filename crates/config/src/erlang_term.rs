@@ -61,197 +61,146 @@ pub fn parse(text: &str) -> Result<Vec<Term>, TermError> {
 /// # Errors
 /// The position of the first syntax error.
 pub fn parse_lines(text: &str) -> Result<Vec<(usize, Term)>, TermError> {
-    let mut parser = Parser { letters: text.chars().collect(), at: 0 };
+    let mut parser = Parser { text, rest: text };
     let (mut terms, mut line, mut counted) = (Vec::new(), 1, 0);
-    loop {
-        parser.skip_blanks();
-        if parser.peek().is_none() {
-            return Ok(terms);
-        }
-        line += parser.letters[counted..parser.at].iter().filter(|letter| **letter == '\n').count();
-        counted = parser.at;
+    while parser.peek_token().is_some() {
+        line += parser.consumed()[counted..].matches('\n').count();
+        counted = parser.consumed().len();
         terms.push((line, parser.parse_term(0)?));
         parser.expect('.')?;
     }
+    Ok(terms)
 }
 
-struct Parser {
-    letters: Vec<char>,
-    at: usize,
+struct Parser<'a> {
+    text: &'a str,
+    rest: &'a str,
 }
 
-impl Parser {
-    fn peek(&self) -> Option<char> {
-        self.letters.get(self.at).copied()
-    }
-
-    fn peek_second(&self) -> Option<char> {
-        self.letters.get(self.at + 1).copied()
+impl<'a> Parser<'a> {
+    fn consumed(&self) -> &'a str {
+        &self.text[..self.text.len() - self.rest.len()]
     }
 
     fn next(&mut self) -> Option<char> {
-        let letter = self.peek()?;
-        self.at += 1;
+        let letter = self.rest.chars().next()?;
+        self.rest = &self.rest[letter.len_utf8()..];
         Some(letter)
     }
 
+    /// Consumes `prefix` if the rest begins with it.
+    fn accept(&mut self, prefix: &str) -> bool {
+        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
+    }
+
+    /// Consumes up to `limit` characters, as long as they are `wanted`.
+    fn take_while(&mut self, limit: usize, wanted: impl Fn(char) -> bool) -> &'a str {
+        let length = self.rest.chars().take(limit).take_while(|letter| wanted(*letter)).map(char::len_utf8).sum();
+        let taken;
+        (taken, self.rest) = self.rest.split_at(length);
+        taken
+    }
+
+    /// Skips blanks and comments, and returns the character behind them without consuming it.
+    fn peek_token(&mut self) -> Option<char> {
+        self.rest = self.rest.trim_start();
+        while self.accept("%") {
+            self.rest = self.rest.trim_start_matches(|letter| letter != '\n').trim_start();
+        }
+        self.rest.chars().next()
+    }
+
     fn error<T>(&self, what: impl Into<String>) -> Result<T, TermError> {
-        let before = &self.letters[..self.at.min(self.letters.len())];
-        let line = before.iter().filter(|c| **c == '\n').count() + 1;
-        let column = before.iter().rev().take_while(|c| **c != '\n').count() + 1;
+        let line = self.consumed().matches('\n').count() + 1;
+        let column = self.consumed().chars().rev().take_while(|c| *c != '\n').count() + 1;
         Err(TermError { line, column, what: what.into() })
     }
 
-    fn skip_blanks(&mut self) {
-        while let Some(letter) = self.peek() {
-            if letter == '%' {
-                while self.peek().is_some_and(|c| c != '\n') {
-                    self.at += 1;
-                }
-            } else if letter.is_whitespace() {
-                self.at += 1;
-            } else {
-                return;
-            }
-        }
-    }
-
     fn expect(&mut self, wanted: char) -> Result<(), TermError> {
-        self.skip_blanks();
-        if self.peek() == Some(wanted) {
-            self.at += 1;
-            return Ok(());
-        }
-        match self.peek() {
-            Some(found) => self.error(format!("expected {wanted:?}, found {found:?}")),
-            None => self.error(format!("expected {wanted:?}, found the end")),
-        }
+        match self.peek_token() {
+            Some(found) if found == wanted => self.next(),
+            Some(found) => return self.error(format!("expected {wanted:?}, found {found:?}")),
+            None => return self.error(format!("expected {wanted:?}, found the end")),
+        };
+        Ok(())
     }
 
     fn parse_term(&mut self, depth: usize) -> Result<Term, TermError> {
         if depth > DEPTH_MAX {
             return self.error("terms are nested too deeply");
         }
-        self.skip_blanks();
-        match self.peek() {
-            Some('{') => self.parse_sequence('{', '}', depth).map(Term::Tuple),
-            Some('[') => self.parse_sequence('[', ']', depth).map(Term::List),
-            Some('#') => self.parse_map(depth),
-            Some('<') => self.parse_binary(),
+        let element = |parser: &mut Self| parser.parse_term(depth + 1);
+        let pair = |parser: &mut Self| {
+            let key = element(parser)?;
+            parser.expect('=')?;
+            parser.expect('>')?;
+            Ok((key, element(parser)?))
+        };
+        match self.peek_token() {
+            Some('{') => self.parse_sequence("{", "}", element).map(Term::Tuple),
+            Some('[') => self.parse_sequence("[", "]", element).map(Term::List),
+            Some('#') => self.parse_sequence("#{", "}", pair).map(Term::Map),
+            Some('<') => self.parse_sequence("<<", ">>", Self::parse_segment).map(|parts| Term::Binary(parts.concat())),
             Some('"') => self.parse_adjacent_strings(),
             Some('\'') => self.parse_quoted('\'').map(Term::Atom),
             Some('$') => self.parse_char_literal(),
             Some('+' | '-' | '0'..='9') => self.parse_number(),
-            Some(letter) if letter.is_lowercase() => Ok(Term::Atom(self.parse_word())),
+            Some(letter) if letter.is_lowercase() => {
+                Ok(Term::Atom(self.take_while(usize::MAX, |c| c.is_alphanumeric() || c == '_' || c == '@').to_owned()))
+            }
             Some(letter) => self.error(format!("{letter:?} begins no term")),
             None => self.error("a term is missing at the end"),
         }
     }
 
-    fn parse_sequence(&mut self, open: char, close: char, depth: usize) -> Result<Vec<Term>, TermError> {
-        self.expect(open)?;
+    /// Parses parts with commas between them, enclosed by `open` and `close`.
+    fn parse_sequence<T>(
+        &mut self,
+        open: &str,
+        close: &str,
+        parse_part: impl Fn(&mut Self) -> Result<T, TermError>,
+    ) -> Result<Vec<T>, TermError> {
+        open.chars().try_for_each(|letter| self.expect(letter))?;
         let mut parts = Vec::new();
-        self.skip_blanks();
-        if self.peek() == Some(close) {
-            self.at += 1;
-            return Ok(parts);
-        }
-        loop {
-            parts.push(self.parse_term(depth + 1)?);
-            self.skip_blanks();
-            match self.peek() {
-                Some(',') => self.at += 1,
-                _ => {
-                    self.expect(close)?;
-                    return Ok(parts);
-                }
+        if self.peek_token() != close.chars().next() {
+            parts.push(parse_part(self)?);
+            while self.peek_token().is_some() && self.accept(",") {
+                parts.push(parse_part(self)?);
             }
         }
+        close.chars().try_for_each(|letter| self.expect(letter))?;
+        Ok(parts)
     }
 
-    fn parse_map(&mut self, depth: usize) -> Result<Term, TermError> {
-        self.expect('#')?;
-        self.expect('{')?;
-        let mut pairs = Vec::new();
-        self.skip_blanks();
-        if self.peek() == Some('}') {
-            self.at += 1;
-            return Ok(Term::Map(pairs));
+    /// Parses a part of a binary: a string or one byte.
+    fn parse_segment(&mut self) -> Result<Vec<u8>, TermError> {
+        if self.peek_token() != Some('"') {
+            return match self.parse_number()? {
+                Term::Integer(byte @ 0..256) => Ok(vec![byte as u8]),
+                _ => self.error("a binary holds bytes from 0 to 255"),
+            };
         }
-        loop {
-            let key = self.parse_term(depth + 1)?;
-            self.expect('=')?;
-            self.expect('>')?;
-            pairs.push((key, self.parse_term(depth + 1)?));
-            self.skip_blanks();
-            match self.peek() {
-                Some(',') => self.at += 1,
-                _ => {
-                    self.expect('}')?;
-                    return Ok(Term::Map(pairs));
-                }
-            }
+        let text = self.parse_quoted('"')?;
+        if self.accept("/utf8") {
+            return Ok(text.into_bytes());
         }
-    }
-
-    fn parse_binary(&mut self) -> Result<Term, TermError> {
-        self.expect('<')?;
-        self.expect('<')?;
-        let mut bytes = Vec::new();
-        self.skip_blanks();
-        while self.peek() != Some('>') {
-            if self.peek() == Some('"') {
-                let text = self.parse_quoted('"')?;
-                if self.rest_starts_with("/utf8") {
-                    self.at += "/utf8".len();
-                    bytes.extend(text.bytes());
-                } else {
-                    // As in Erlang, each character is one byte without /utf8.
-                    for letter in text.chars() {
-                        match u8::try_from(u32::from(letter)) {
-                            Ok(byte) => bytes.push(byte),
-                            Err(_) => {
-                                return self.error(format!("{letter:?} is more than a byte without /utf8"));
-                            }
-                        }
-                    }
-                }
-            } else {
-                match self.parse_number()? {
-                    Term::Integer(byte) if (0..256).contains(&byte) => bytes.push(byte as u8),
-                    _ => return self.error("a binary holds bytes from 0 to 255"),
-                }
-            }
-            self.skip_blanks();
-            if self.peek() == Some(',') {
-                self.at += 1;
-                self.skip_blanks();
-            } else if self.peek() != Some('>') {
-                return self.error("expected ',' or \">>\" in a binary");
-            }
-        }
-        self.expect('>')?;
-        self.expect('>')?;
-        Ok(Term::Binary(bytes))
-    }
-
-    fn rest_starts_with(&self, text: &str) -> bool {
-        self.letters[self.at..].iter().copied().take(text.len()).eq(text.chars())
+        // As in Erlang, each character is one byte without /utf8.
+        let byte =
+            |c: char| u8::try_from(c).or_else(|_| self.error(format!("{c:?} is more than a byte without /utf8")));
+        text.chars().map(byte).collect()
     }
 
     /// Parses a string. Adjacent strings are joined.
     fn parse_adjacent_strings(&mut self) -> Result<Term, TermError> {
-        let mut text = self.parse_quoted('"')?;
-        self.skip_blanks();
-        while self.peek() == Some('"') {
+        let mut text = String::new();
+        while self.peek_token() == Some('"') {
             text.push_str(&self.parse_quoted('"')?);
-            self.skip_blanks();
         }
         Ok(Term::Text(text))
     }
 
     fn parse_quoted(&mut self, quote: char) -> Result<String, TermError> {
-        self.at += 1;
+        self.next();
         let mut text = String::new();
         loop {
             match self.next() {
@@ -264,6 +213,9 @@ impl Parser {
     }
 
     fn parse_escape(&mut self) -> Result<char, TermError> {
+        if let Ok(code) = u32::from_str_radix(self.take_while(3, |c| c.is_digit(8)), 8) {
+            return self.character(code);
+        }
         let letter = match self.next() {
             None => return self.error("the text ends inside an escape"),
             Some('n') => '\n',
@@ -276,46 +228,26 @@ impl Parser {
             Some('f') => '\u{c}',
             Some('v') => '\u{b}',
             Some('x') => return self.parse_hex_escape(),
-            Some(digit @ '0'..='7') => {
-                let mut code = digit.to_digit(8).unwrap_or(0);
-                for _ in 0..2 {
-                    let Some(more) = self.peek().and_then(|c| c.to_digit(8)) else { break };
-                    code = code * 8 + more;
-                    self.at += 1;
-                }
-                char::from_u32(code).unwrap_or('\u{fffd}')
-            }
             Some(other) => other,
         };
         Ok(letter)
     }
 
     fn parse_hex_escape(&mut self) -> Result<char, TermError> {
-        let braces = self.peek() == Some('{');
-        if braces {
-            self.at += 1;
-        }
-        let mut code: u32 = 0;
-        let mut digits = 0;
-        while let Some(digit) = self.peek().and_then(|c| c.to_digit(16)) {
-            if digits == if braces { 6 } else { 2 } {
-                break;
-            }
-            code = code * 16 + digit;
-            digits += 1;
-            self.at += 1;
-        }
-        if digits == 0 || (braces && self.next() != Some('}')) {
-            return self.error("that is no \\x escape");
-        }
-        match char::from_u32(code) {
-            Some(letter) => Ok(letter),
-            None => self.error("that is no character"),
+        let braces = self.accept("{");
+        let digits = self.take_while(if braces { 6 } else { 2 }, |c| c.is_ascii_hexdigit());
+        match u32::from_str_radix(digits, 16) {
+            Ok(code) if !braces || self.accept("}") => self.character(code),
+            _ => self.error("that is no \\x escape"),
         }
     }
 
+    fn character(&self, code: u32) -> Result<char, TermError> {
+        char::try_from(code).or_else(|_| self.error("that is no character"))
+    }
+
     fn parse_char_literal(&mut self) -> Result<Term, TermError> {
-        self.at += 1;
+        self.next();
         let letter = match self.next() {
             Some('\\') => self.parse_escape()?,
             Some(letter) => letter,
@@ -324,52 +256,29 @@ impl Parser {
         Ok(Term::Integer(i64::from(u32::from(letter))))
     }
 
-    fn parse_word(&mut self) -> String {
-        let mut word = String::new();
-        while let Some(letter) = self.peek().filter(|c| c.is_alphanumeric() || *c == '_' || *c == '@') {
-            word.push(letter);
-            self.at += 1;
-        }
-        word
+    /// Consumes digits with an optional sign. Returns false if there is no digit.
+    fn accept_integer(&mut self) -> bool {
+        self.take_while(1, |c| matches!(c, '+' | '-'));
+        !self.take_while(usize::MAX, |c| c.is_ascii_digit()).is_empty()
     }
 
     fn parse_number(&mut self) -> Result<Term, TermError> {
-        let start = self.at;
-        if matches!(self.peek(), Some('+' | '-')) {
-            self.at += 1;
-        }
-        let digits = |parser: &mut Self| {
-            let from = parser.at;
-            while parser.peek().is_some_and(|c| c.is_ascii_digit()) {
-                parser.at += 1;
-            }
-            parser.at > from
-        };
-        if !digits(self) {
+        let start = self.consumed().len();
+        if !self.accept_integer() {
             return self.error("a digit is missing");
         }
-        let mut float = false;
         // A full stop before a digit is a decimal point. Otherwise it ends the term.
-        if self.peek() == Some('.') && self.peek_second().is_some_and(|c| c.is_ascii_digit()) {
-            self.at += 1;
-            digits(self);
-            float = true;
-            if matches!(self.peek(), Some('e' | 'E')) {
-                self.at += 1;
-                if matches!(self.peek(), Some('+' | '-')) {
-                    self.at += 1;
-                }
-                if !digits(self) {
-                    return self.error("a digit is missing in the exponent");
-                }
+        let float = matches!(self.rest.as_bytes(), [b'.', b'0'..=b'9', ..]);
+        if float {
+            self.next();
+            self.accept_integer();
+            if (self.accept("e") || self.accept("E")) && !self.accept_integer() {
+                return self.error("a digit is missing in the exponent");
             }
         }
-        let text: String = self.letters[start..self.at].iter().collect();
+        let text = &self.consumed()[start..];
         let term = if float { text.parse().ok().map(Term::Float) } else { text.parse().ok().map(Term::Integer) };
-        match term {
-            Some(term) => Ok(term),
-            None => self.error("the number is too large"),
-        }
+        term.map_or_else(|| self.error("the number is too large"), Ok)
     }
 }
 
@@ -399,15 +308,6 @@ fn escape(text: &str, quote: char) -> String {
 
 impl fmt::Display for Term {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let row = |f: &mut fmt::Formatter<'_>, parts: &[Term]| -> fmt::Result {
-            for (i, part) in parts.iter().enumerate() {
-                if i > 0 {
-                    f.write_str(",")?;
-                }
-                part.fmt(f)?;
-            }
-            Ok(())
-        };
         match self {
             Term::Atom(atom) => f.write_str(&quote_atom(atom)),
             Term::Integer(number) => number.fmt(f),
@@ -416,31 +316,19 @@ impl fmt::Display for Term {
             Term::Binary(bytes) => match std::str::from_utf8(bytes) {
                 Ok(text) if text.is_ascii() => write!(f, "<<\"{}\">>", escape(text, '"')),
                 Ok(text) => write!(f, "<<\"{}\"/utf8>>", escape(text, '"')),
-                Err(_) => {
-                    let numbers: Vec<String> = bytes.iter().map(u8::to_string).collect();
-                    write!(f, "<<{}>>", numbers.join(","))
-                }
+                Err(_) => write!(f, "<<{}>>", join(bytes)),
             },
-            Term::List(parts) => {
-                f.write_str("[")?;
-                row(f, parts)?;
-                f.write_str("]")
-            }
-            Term::Tuple(parts) => {
-                f.write_str("{")?;
-                row(f, parts)?;
-                f.write_str("}")
-            }
+            Term::List(parts) => write!(f, "[{}]", join(parts)),
+            Term::Tuple(parts) => write!(f, "{{{}}}", join(parts)),
             Term::Map(pairs) => {
-                f.write_str("#{")?;
-                for (i, (key, value)) in pairs.iter().enumerate() {
-                    let comma = if i > 0 { "," } else { "" };
-                    write!(f, "{comma}{key} => {value}")?;
-                }
-                f.write_str("}")
+                write!(f, "#{{{}}}", join(pairs.iter().map(|(key, value)| format!("{key} => {value}"))))
             }
         }
     }
+}
+
+fn join(parts: impl IntoIterator<Item: ToString>) -> String {
+    parts.into_iter().map(|part| part.to_string()).collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]
@@ -458,7 +346,7 @@ mod tests {
         assert_eq!(terms.len(), 3);
         assert_eq!(terms[2], Term::Tuple(vec![atom("allow"), atom("all")]));
         assert_eq!(terms[0].to_string(), "{allow,{user,\"dashboard\"},subscribe,[\"$SYS/#\"]}");
-        // Some editors write a byte-order mark and CRLF.
+        // Some editors write CRLF.
         assert_eq!(parse(&text.replace('\n', "\r\n")).unwrap(), terms);
     }
 
