@@ -31,7 +31,7 @@ use config::Settings;
 use installation::Installation;
 use net::tls::installation::KeyKind;
 use node::ready::{StartError, StartupReporter};
-use output::{fail, print, succeed, warn};
+use output::{Outcome, print, succeed, warn};
 use platform::product::{PRODUCT, VERSION};
 
 /// The function that runs a node. It reports when the node is ready, and returns when the node has stopped.
@@ -41,6 +41,10 @@ const NOT_RUNNING_YET: &str = "The node is just starting or ending; try again";
 
 /// Executes the command of this process. `node` runs a node; `commit` is the Git commit from which the program was built.
 pub fn main(node: RunNodeFn, commit: &str) -> ExitCode {
+    execute(node, commit).inspect_err(|why| warn(why)).unwrap_or(ExitCode::FAILURE)
+}
+
+fn execute(node: RunNodeFn, commit: &str) -> Outcome {
     let mut arguments = std::env::args_os();
     let called = arguments.next().unwrap_or_default();
     // Valid commands are always UTF-8. Invalid bytes are replaced, so that the error message can show the argument.
@@ -52,10 +56,7 @@ pub fn main(node: RunNodeFn, commit: &str) -> ExitCode {
     if name == "flockmq" {
         output::speak_as_flockmq();
     }
-    let install = match Installation::from_current_process(name == "flockmq") {
-        Ok(install) => install,
-        Err(why) => return fail(&why),
-    };
+    let install = Installation::from_current_process(name == "flockmq")?;
     match name {
         "emqx_ctl" => run_ctl(&install, &words),
         "flockmq" => flockmq::main(&install, node, commit, &words),
@@ -64,30 +65,30 @@ pub fn main(node: RunNodeFn, commit: &str) -> ExitCode {
 }
 
 /// Runs a command of `emqx`.
-fn run_node_command(install: &Installation, node: RunNodeFn, commit: &str, words: &[String]) -> ExitCode {
+fn run_node_command(install: &Installation, node: RunNodeFn, commit: &str, words: &[String]) -> Outcome {
     let mut words = words.iter().map(String::as_str);
     let Some(command) = words.next() else {
         let _ = write!(io::stdout(), "{}", texts::usage());
-        return ExitCode::FAILURE;
+        return Ok(ExitCode::FAILURE);
     };
     let command = if command == "check_config" { "check_conf" } else { command };
     let rest: Vec<String> = words.map(str::to_owned).collect();
     if let Some(status) = print_help_if_requested(command, &rest) {
         return status;
     }
-    match arguments::check(command, &rest) {
-        Ok(warning) => warning.iter().for_each(|line| warn(line)),
-        Err(why) => return fail(&why),
-    }
+    arguments::check(command, &rest)?.iter().for_each(|line| warn(line));
     if command == "versions" {
         return succeed(&format!("{PRODUCT} {VERSION} ({commit})"));
     }
     run_command(install, node, command, &rest)
 }
 
+fn is_help(word: &str) -> bool {
+    ["help", "--help", "-h"].contains(&word)
+}
+
 /// Prints the help if the arguments ask for it.
-fn print_help_if_requested(command: &str, rest: &[String]) -> Option<ExitCode> {
-    let is_help = |word: &str| ["help", "--help", "-h"].contains(&word);
+fn print_help_if_requested(command: &str, rest: &[String]) -> Option<Outcome> {
     let subject = match rest {
         _ if is_help(command) => rest.first().map(String::as_str).filter(|word| !is_help(word)),
         [.., word] if ["init", "cert"].contains(&command) && word == "--help" => Some(command),
@@ -102,54 +103,47 @@ fn print_help_if_requested(command: &str, rest: &[String]) -> Option<ExitCode> {
 }
 
 fn cert(install: &Installation, words: &[String]) -> Result<String, String> {
-    let renew = |kind| {
-        let settings = config::load(&install.root, &install.environment).map_err(|problems| problems.to_string())?;
-        test_certificates::renew(&settings, kind)
-    };
     match Vec::from_iter(words.iter().map(String::as_str))[..] {
         ["issue", ..] => init::secure::clients::issue(&words[1..]),
-        ["renew-test"] => renew(None),
-        ["renew-test", "--rsa"] => renew(Some(KeyKind::Rsa)),
+        ["renew-test"] => test_certificates::renew(&install.load_settings()?, None),
+        ["renew-test", "--rsa"] => test_certificates::renew(&install.load_settings()?, Some(KeyKind::Rsa)),
         _ => Err("emqx cert has the commands issue and renew-test. `emqx cert --help` lists their options.".to_owned()),
     }
 }
 
-fn fail_unknown_command(command: &str) -> ExitCode {
+fn fail_unknown_command(command: &str) -> Outcome {
     print(texts::usage().trim_end());
-    fail(&texts::unknown_command_message(command))
+    Err(texts::unknown_command_message(command))
 }
 
-fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[String]) -> ExitCode {
+fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[String]) -> Outcome {
     // These commands report all errors of the configuration. The other commands need only the name of the node.
     let checks_start =
         ["start", "restart", "reboot", "console", "foreground", "check_conf", serve::SERVE].contains(&command);
-    if !checks_start
-        && !["convert", "import-4.4", "import-mosquitto"].contains(&command)
-        && let Err(why) = config::validate_node_name(&install.node_name)
-    {
-        return fail(&why);
+    if checks_start {
+        import_mosquitto::markers::check_start(install)?;
+    } else if !["convert", "import-4.4", "import-mosquitto"].contains(&command) {
+        config::validate_node_name(&install.node_name)?;
     }
-    if checks_start && let Err(why) = import_mosquitto::markers::check_start(install) {
-        return fail(&why);
+    // `check_conf` too acts as the node's user, who may not be able to read every file that root can read. `foreground` keeps its
+    // user, because the container or the service manager has chosen that one.
+    if ["start", "restart", "reboot", "console", "check_conf"].contains(&command) {
+        user::become_previous_user(&install.data_dir);
     }
+    let fail = |why: &str| Err(why.to_owned());
     match command {
-        "start" => start(install),
-        "console" => {
-            user::become_previous_user(&install.data_dir);
-            serve::run_in_foreground(install, node, StartupReporter::to_console())
-        }
-        // The process keeps its operating system user, because the container or the service manager has chosen that user.
-        "foreground" => serve::run_in_foreground(install, node, StartupReporter::to_console()),
+        "start" => serve::start(install),
+        "console" | "foreground" => serve::run_in_foreground(install, node, StartupReporter::to_console()),
         serve::SERVE => serve::run_in_background(install, node),
-        "stop" => stop(install),
+        "stop" => serve::stop(install).and_then(|()| succeed("ok")),
         "restart" | "reboot" => restart(install),
         "ping" if ctl::ping(&install.controlled_node()) => succeed("pong"),
         "pid" => match lock::holder_pid(&install.data_dir).flatten() {
             Some(pid) => succeed(&pid.to_string()),
-            None => fail(&install.not_responding_message()),
+            None => Err(install.not_responding_message()),
         },
         "ping" => {
-            fail(&ctl::permission_error(&install.controlled_node()).unwrap_or_else(|| install.not_responding_message()))
+            Err(ctl::permission_error(&install.controlled_node()).unwrap_or_else(|| install.not_responding_message()))
         }
         "ctl" => run_ctl(install, rest),
         "check_conf" => check_conf(install),
@@ -162,22 +156,16 @@ fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[S
             "The import writes settings that EMQX_COMPAT=5 does not read. Remove that variable to import from Mosquitto",
         ),
         "import-mosquitto" => import_mosquitto::import(install, rest),
-        "cert" => cert(install, rest).map_or_else(|why| fail(&why), |text| succeed(&text)),
+        "cert" => succeed(&cert(install, rest)?),
         "root_dir" => succeed(&install.root.display().to_string()),
         "init" if arguments::is_secure(rest) && install.environment.has_front_end() => {
             fail("emqx init --secure writes settings that EMQX_COMPAT=5 does not read. Remove that variable")
         }
-        "init" if arguments::is_secure(rest) => match init::secure::init(rest) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(why) => fail(&why),
-        },
-        "init" => match init::init(install, rest.first().map(String::as_str)) {
-            Ok(text) => succeed(&text),
-            Err(why) => fail(&why),
-        },
+        "init" if arguments::is_secure(rest) => init::secure::init(rest).map(|()| ExitCode::SUCCESS),
+        "init" => succeed(&init::init(install, rest.first().map(String::as_str))?),
         "upgrade" | "downgrade" | "install" | "unpack" | "uninstall" if rest.is_empty() => {
             print(&format!("Missing version argument\nUsage: emqx {command} {{version}}"));
-            ExitCode::FAILURE
+            Ok(ExitCode::FAILURE)
         }
         "upgrade" | "downgrade" | "install" | "unpack" | "uninstall" => {
             fail("There are no release packages: put the new program in the place of bin/emqx and restart the node")
@@ -192,63 +180,40 @@ fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[S
     }
 }
 
-fn start(install: &Installation) -> ExitCode {
-    user::become_previous_user(&install.data_dir);
-    serve::start(install)
-}
-
-fn stop(install: &Installation) -> ExitCode {
-    match serve::stop(install) {
-        Ok(()) => succeed("ok"),
-        Err(why) => fail(&why),
-    }
-}
-
-fn restart(install: &Installation) -> ExitCode {
-    user::become_previous_user(&install.data_dir);
+fn restart(install: &Installation) -> Outcome {
     // The running node is stopped only if a new start would accept the configuration.
-    if let Err(problems) = load_and_check_settings(install) {
-        return fail(&problems);
-    }
+    load_and_check_settings(install)?;
     match serve::stop(install) {
         Ok(()) => print(&format!("{PRODUCT} {VERSION} is stopped: ok")),
-        Err(why) if lock::holder_pid(&install.data_dir).is_some() => return fail(&why),
+        Err(why) if lock::holder_pid(&install.data_dir).is_some() => return Err(why),
         Err(why) => warn(&why),
     }
     serve::start(install)
 }
 
-fn check_conf(install: &Installation) -> ExitCode {
-    // Check as the node's user, who may not be able to read every file that root can read.
-    user::become_previous_user(&install.data_dir);
-    match load_and_check_settings(install) {
-        Ok((settings, mut found)) => {
-            let without_test_files: Vec<String> =
-                found.closed.extract_if(.., |line| lacks_test_certificate(&settings, line)).collect();
-            let mut lines = vec![texts::conf_ok_message(&settings)];
-            if let count @ 1.. = settings.layers.cluster.len() {
-                let file = settings.node.data_dir.join(config::cluster_values::FILE);
-                lines.push(format!("Values of the cluster win over the files: {count} in {}", file.display()));
-            }
-            lines.extend(found.login);
-            lines.extend(security_lines(install, &settings));
-            lines.extend(found.warnings.iter().map(|line| format!("WARNING: {line}")));
-            lines.extend(
-                texts::closed_listeners_message(&without_test_files).lines().map(|line| format!("WARNING: {line}")),
-            );
-            lines.extend(texts::settings_without_effect(&settings, |key| !settings.values.is_as_shipped(key)));
-            print(&lines.join("\n"));
-            // The check also fails if the node would start, but without some of its listeners, pre-shared keys or rules.
-            let missing = [
-                vec![texts::closed_listeners_message(&found.closed)],
-                found.skipped_keys,
-                management::rule_engine::rules_file::check_definitions(&settings),
-            ];
-            let missing = missing.concat().join("\n");
-            if missing.trim().is_empty() { ExitCode::SUCCESS } else { fail(missing.trim()) }
-        }
-        Err(problems) => fail(&problems),
+fn check_conf(install: &Installation) -> Outcome {
+    let (settings, mut found) = load_and_check_settings(install)?;
+    let without_test_files: Vec<String> =
+        found.closed.extract_if(.., |line| lacks_test_certificate(&settings, line)).collect();
+    let mut lines = vec![texts::conf_ok_message(&settings)];
+    if let count @ 1.. = settings.layers.cluster.len() {
+        let file = settings.node.data_dir.join(config::cluster_values::FILE);
+        lines.push(format!("Values of the cluster win over the files: {count} in {}", file.display()));
     }
+    lines.extend(found.login);
+    lines.extend(security_lines(install, &settings));
+    lines.extend(found.warnings.iter().map(|line| format!("WARNING: {line}")));
+    lines.extend(texts::closed_listeners_message(&without_test_files).lines().map(|line| format!("WARNING: {line}")));
+    lines.extend(texts::settings_without_effect(&settings, |key| !settings.values.is_as_shipped(key)));
+    print(&lines.join("\n"));
+    // The check also fails if the node would start, but without some of its listeners, pre-shared keys or rules.
+    let missing = [
+        vec![texts::closed_listeners_message(&found.closed)],
+        found.skipped_keys,
+        management::rule_engine::rules_file::check_definitions(&settings),
+    ];
+    let missing = missing.concat().join("\n");
+    if missing.trim().is_empty() { Ok(ExitCode::SUCCESS) } else { Err(missing.trim().to_owned()) }
 }
 
 /// Returns the security findings for the files. Only a running node knows its stored passwords and rules.
@@ -274,7 +239,7 @@ fn lacks_test_certificate(settings: &Settings, line: &str) -> bool {
 /// # Errors
 /// All faults that would keep the node from starting.
 fn load_and_check_settings(install: &Installation) -> Result<(Settings, StartCheckResults), String> {
-    let settings = config::load(&install.root, &install.environment).map_err(|problems| problems.to_string())?;
+    let settings = install.load_settings()?;
     let warnings = settings.warnings.clone();
     match crate::run::emqx5::check(&settings).and_then(|of_5| Ok((of_5, crate::run::check_start_files(&settings)?))) {
         Ok((of_5, found)) => {
@@ -287,8 +252,8 @@ fn load_and_check_settings(install: &Installation) -> Result<(Settings, StartChe
     }
 }
 
-fn run_ctl(install: &Installation, words: &[String]) -> ExitCode {
+fn run_ctl(install: &Installation, words: &[String]) -> Outcome {
     let (mut out, mut err) = (io::stdout().lock(), io::stderr().lock());
     let run = if install.environment.has_front_end() { admin::v5::run_command } else { ctl::run };
-    ExitCode::from(run(words, &install.controlled_node(), &mut out, &mut err))
+    Ok(ExitCode::from(run(words, &install.controlled_node(), &mut out, &mut err)))
 }

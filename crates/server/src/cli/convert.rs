@@ -1,8 +1,6 @@
 //! `emqx convert`: prints the configuration of an installation of EMQX 5 in our own form.
 
-use std::process::ExitCode;
-
-use super::{Installation, fail, succeed, texts, warn};
+use super::{Installation, Outcome, succeed, texts, warn};
 
 const HEAD: &str = "\
 ## Converted from a configuration of EMQX 5. This file has its secrets in clear text, and names the same files as before.
@@ -10,20 +8,15 @@ const HEAD: &str = "\
 ## Then start without EMQX_COMPAT and without the variables of EMQX 5.
 ";
 
-pub(super) fn convert(install: &Installation) -> ExitCode {
+pub(super) fn convert(install: &Installation) -> Outcome {
     let mut environment = install.environment.clone();
     environment.set("EMQX_COMPAT", "5");
-    let loaded = emqx5::select_mode(environment)
-        .and_then(|environment| config::load(&install.root, &environment).map_err(|problems| problems.to_string()));
-    let settings = match loaded {
-        Ok(settings) => settings,
-        Err(why) => return fail(&why),
-    };
+    let settings = Installation { environment: emqx5::select_mode(environment)?, ..install.clone() }.load_settings()?;
     settings.warnings.iter().for_each(|line| warn(&format!("WARNING: {line}")));
     texts::settings_without_effect(&settings, |_| true).iter().for_each(|line| warn(line));
     match settings.as_single_file() {
         Ok(lines) => succeed(&format!("{HEAD}\n{}", lines.trim_end())),
-        Err(keys) => fail(&format!(
+        Err(keys) => Err(format!(
             "A line of etc/emqx.conf cannot hold a line end, $(…), or blanks around its value: {}. Change these values, or move a \
              secret into a file and write file://PATH",
             keys.join(", ")

@@ -2,15 +2,14 @@
 
 use std::io::{self, BufRead, BufReader};
 use std::os::fd::OwnedFd;
-use std::process::ExitCode;
 
 use admin::ctl::flockmq::{self, SERVER_VARIABLE};
 use config::Settings;
 use node::ready::StartupReporter;
 use platform::product::{PRODUCT, VERSION};
 
-use super::output::{fail, print, succeed, warn};
-use super::{Installation, RunNodeFn, import_mosquitto, run_node_command, serve, texts, user};
+use super::output::{Outcome, print, succeed, warn};
+use super::{Installation, RunNodeFn, import_mosquitto, is_help, run_node_command, serve, texts, user};
 
 const RUN_HELP: &str = "Usage: flockmq run
 
@@ -58,8 +57,7 @@ complete -c flockmq -n 'string match -q -- "-*" (commandline -ct)' -a '(flockmq 
     ),
 ];
 
-pub(super) fn main(install: &Installation, node: RunNodeFn, commit: &str, words: &[String]) -> ExitCode {
-    let is_help = |word: &str| ["help", "--help", "-h"].contains(&word);
+pub(super) fn main(install: &Installation, node: RunNodeFn, commit: &str, words: &[String]) -> Outcome {
     let is_version_5 = install.environment.has_front_end();
     match Vec::from_iter(words.iter().map(String::as_str))[..] {
         [word, group, ..] if is_help(word) && !is_help(group) => {
@@ -68,39 +66,38 @@ pub(super) fn main(install: &Installation, node: RunNodeFn, commit: &str, words:
         }
         ["run"] => run(install, node),
         ["run", word] if is_help(word) => succeed(RUN_HELP),
-        ["run", ..] => fail(&format!("flockmq run takes no arguments.\n\n{RUN_HELP}")),
+        ["run", ..] => Err(format!("flockmq run takes no arguments.\n\n{RUN_HELP}")),
         ["completions", word] if is_help(word) => succeed(COMPLETIONS_HELP),
         ["completions", ref shell @ ..] => match COMPLETIONS.iter().find(|(name, _)| shell == [*name]) {
             Some((_, script)) => succeed(script),
-            None => fail(COMPLETIONS_HELP),
+            None => Err(COMPLETIONS_HELP.to_owned()),
         },
         ["__complete", "completions"] => succeed(&COMPLETIONS.map(|(shell, _)| shell).join("\n")),
         ["__complete", ..] => succeed(&flockmq::complete(&words[1..], is_version_5).join("\n")),
         ["ctl", ..] => main(install, node, commit, &words[1..]),
         ["stop" | "restart" | "reboot" | "ping" | "pid"] if std::env::var_os(SERVER_VARIABLE).is_some() => {
-            fail("This command acts only on the node of this machine, but FLOCKMQ_SERVER names another one. Unset it.")
+            Err("This command acts only on the node of this machine, but FLOCKMQ_SERVER names another one. Unset it."
+                .into())
         }
         [first, ..] if texts::is_command(first) || first == serve::SERVE => {
             run_node_command(install, node, commit, words)
         }
         _ => {
             let (mut out, mut err) = (io::stdout().lock(), io::stderr());
-            ExitCode::from(flockmq::run(words, &install.controlled_node(), is_version_5, &mut out, &mut err))
+            Ok(flockmq::run(words, &install.controlled_node(), is_version_5, &mut out, &mut err).into())
         }
     }
 }
 
-fn run(install: &Installation, node: RunNodeFn) -> ExitCode {
-    if let Err(why) = import_mosquitto::markers::check_start(install) {
-        return fail(&why);
-    }
+fn run(install: &Installation, node: RunNodeFn) -> Outcome {
+    import_mosquitto::markers::check_start(install)?;
     user::become_previous_user(&install.data_dir);
-    let Ok((outcome, waiter)) = io::pipe() else { return fail("This process cannot open a pipe") };
+    let (outcome, waiter) = io::pipe().map_err(|_| "This process cannot open a pipe")?;
     let own = install.clone();
     std::thread::spawn(move || {
         // The start prints its failure itself.
         for line in BufReader::new(outcome).lines().map_while(Result::ok).take_while(|it| !it.starts_with("failed: ")) {
-            match (line == "ready").then(|| config::load(&own.root, &own.environment)) {
+            match (line == "ready").then(|| own.load_settings()) {
                 Some(settings) => settings.iter().for_each(|settings| print(&summary(settings))),
                 None => warn(&line),
             }

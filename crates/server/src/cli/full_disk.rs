@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 use platform::format;
 
+use crate::files::entries;
+
 /// Space for the directories and first files of a node, with a margin, in bytes.
 const START_BYTES: u64 = 4 << 20;
 /// Maximum number of files that the advice lists.
@@ -48,20 +50,16 @@ fn deletable_files(data_dir: &Path, log: &config::Log) -> Vec<(u64, PathBuf)> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         name.starts_with(log.file.as_str()) || name == "stderr.log"
     };
-    let logs = directory_entries(&log.dir).filter(is_log);
-    let all = directory_entries(&data_dir.join("backup")).chain(directory_entries(&data_dir.join("trace"))).chain(logs);
+    let logs = entries(&log.dir).filter(is_log);
+    let all = entries(&data_dir.join("backup")).chain(entries(&data_dir.join("trace"))).chain(logs);
     let here = all.filter(|path| device(path) == device(data_dir));
     here.map(|path| (size_on_disk(&path), path)).filter(|(bytes, _)| *bytes > 0).collect()
-}
-
-fn directory_entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
 /// Returns the bytes that a file, or a directory with its files, takes on disk.
 fn size_on_disk(path: &Path) -> u64 {
     match fs::symlink_metadata(path) {
-        Ok(found) if found.is_dir() => directory_entries(path).map(|path| size_on_disk(&path)).sum(),
+        Ok(found) if found.is_dir() => entries(path).map(|path| size_on_disk(&path)).sum(),
         Ok(found) => found.blocks() * 512,
         Err(_) => 0,
     }

@@ -18,7 +18,8 @@ use management::transfer::import::open_file;
 use management::transfer::reader::ExportReader;
 
 use super::lock::{self, LockError};
-use super::{Installation, user};
+use super::{Installation, Outcome, user};
+use crate::files::{entries, find_process};
 use crate::run;
 use certificates::OldDirs;
 use files::ImportedFiles;
@@ -68,19 +69,13 @@ impl Arguments {
 }
 
 /// Executes `emqx import-4.4` with these arguments.
-pub(super) fn import(install: &Installation, words: &[String]) -> ExitCode {
-    let arguments = match Arguments::parse(words) {
-        Ok(arguments) => arguments,
-        Err(why) => return super::fail(&why),
-    };
+pub(super) fn import(install: &Installation, words: &[String]) -> Outcome {
+    let arguments = Arguments::parse(words)?;
     // Switch from root to the node's user. Otherwise the node could not change the files that the import creates.
     user::become_previous_user(&install.data_dir);
-    let report = match plan_import(install, &arguments).and_then(|found| found.execute(install, &arguments)) {
-        Ok(report) => report,
-        Err(why) => return super::fail(&why),
-    };
+    let report = plan_import(install, &arguments)?.execute(install, &arguments)?;
     super::print(report.text(arguments.json).trim_end());
-    if report.is_ready_to_start() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    Ok(if report.is_ready_to_start() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// The old settings and data, and the report on them, before anything is changed.
@@ -106,7 +101,7 @@ fn plan_import(install: &Installation, arguments: &Arguments) -> Result<ImportPl
         _ => None,
     };
     let trial = files.as_ref().map(ImportedFiles::write_to_temp_dir).transpose()?;
-    let root = trial.as_ref().map_or(&install.root, |trial| &trial.0);
+    let root = trial.as_ref().map_or(install.root.as_path(), tempfile::TempDir::path);
     let settings = config::load(root, &install.environment)
         .map_err(|problems| format!("Nothing was changed, as the settings are not valid:\n{problems}"))?;
     let own = &settings.node.data_dir;
@@ -206,7 +201,7 @@ impl ImportPlan {
         if let Some(files) = files {
             report.backup = files.write(&install.root)?;
         }
-        let settings = config::load(&install.root, &install.environment).map_err(|problems| problems.to_string())?;
+        let settings = install.load_settings()?;
         let dir = &settings.node.data_dir;
         let failed = |why: String| format!("The data directory {} cannot be used: {why}", dir.display());
         fs::create_dir_all(dir).map_err(|error| failed(error.to_string()))?;
@@ -229,10 +224,5 @@ impl ImportPlan {
 
 /// Returns the id of the process that has a file open, if it is visible.
 fn process_with_open_file(file: &Path) -> Option<u32> {
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut pids = processes.filter_map(|process| process.file_name().to_str()?.parse::<u32>().ok());
-    pids.find(|pid| {
-        let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-        files.into_iter().any(|open| fs::read_link(open.path()).is_ok_and(|path| path == file))
-    })
+    find_process(|dir| entries(&dir.join("fd")).any(|open| fs::read_link(open).is_ok_and(|path| path == file)))
 }

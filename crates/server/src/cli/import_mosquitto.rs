@@ -20,7 +20,7 @@ use mosquitto::{Conversion, Version};
 use platform::Clock;
 
 use super::installation::Installation;
-use super::output::{fail, print, warn};
+use super::output::{self, print, warn};
 use etc::EtcFiles;
 use report::{Outcome, Report};
 use trial::Trial;
@@ -65,11 +65,8 @@ impl Arguments {
 }
 
 /// Executes `emqx import-mosquitto` with these arguments.
-pub(super) fn import(install: &Installation, words: &[String]) -> ExitCode {
-    let Arguments { conf, is_wanted, json, version, command } = match Arguments::parse(words) {
-        Ok(arguments) => arguments,
-        Err(why) => return fail(&why),
-    };
+pub(super) fn import(install: &Installation, words: &[String]) -> output::Outcome {
+    let Arguments { conf, is_wanted, json, version, command } = Arguments::parse(words)?;
     // Root reads as root, because the files of Mosquitto belong to another user than the node.
     let mut conversion =
         with_progress("Reading the files of Mosquitto", || mosquitto::convert(&conf, version, Clock::epoch()));
@@ -91,7 +88,8 @@ pub(super) fn import(install: &Installation, words: &[String]) -> ExitCode {
         };
     }
     print(&if json { report.json() } else { report.text() });
-    if matches!(report.outcome, Outcome::Ready | Outcome::Imported) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let is_good = matches!(report.outcome, Outcome::Ready | Outcome::Imported);
+    Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Returns the files that the import would write, and adds to the report what a start would make of them.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use admin::ctl;
-use config::Environment;
+use config::{Environment, Settings};
 
 use super::home;
 
@@ -26,6 +26,10 @@ impl Installation {
         environment.prefers_loopback = is_flockmq;
         let (node_name, data_dir) = config::locate_node(&root, &environment);
         Ok(Self { root, environment, node_name, data_dir })
+    }
+
+    pub fn load_settings(&self) -> Result<Settings, String> {
+        config::load(&self.root, &self.environment).map_err(|problems| problems.to_string())
     }
 
     pub fn controlled_node(&self) -> ctl::ControlledNode {

@@ -5,9 +5,11 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+
+use crate::files::{entries, identity};
 
 /// The name of the file in the data directory.
 pub(super) const NAME: &str = "lock";
@@ -85,10 +87,8 @@ pub fn working_dir(data_dir: &Path, pid: u32) -> Option<PathBuf> {
 /// True if the process with this id does not hold the lock. That happens if the lock's owner runs in another container,
 /// where process ids are different.
 pub fn is_foreign_pid(data_dir: &Path, pid: u32) -> bool {
-    let identity = |file: &Path| fs::metadata(file).map(|file| (file.dev(), file.ino())).ok();
     let lock = identity(&data_dir.join(NAME));
-    let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-    let open: Vec<_> = files.filter_map(|file| identity(&file.path())).collect();
+    let open: Vec<_> = entries(Path::new(&format!("/proc/{pid}/fd"))).filter_map(|file| identity(&file)).collect();
     // If this user may not see the open files of the process, the id is assumed to be right.
     !open.is_empty() && lock.is_some_and(|lock| !open.contains(&lock))
 }

@@ -4,6 +4,9 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+/// The exit status of a command, or the text for standard error with which it fails.
+pub(super) type Outcome = Result<ExitCode, String>;
+
 static IS_FLOCKMQ: AtomicBool = AtomicBool::new(false);
 
 /// Makes all further texts name the commands as `flockmq` has them.
@@ -34,12 +37,7 @@ pub(super) fn warn(text: &str) {
     let _ = writeln!(io::stderr(), "{}", with_own_name(text));
 }
 
-pub(super) fn succeed(text: &str) -> ExitCode {
+pub(super) fn succeed(text: &str) -> Outcome {
     print(text);
-    ExitCode::SUCCESS
-}
-
-pub(super) fn fail(text: &str) -> ExitCode {
-    warn(text);
-    ExitCode::FAILURE
+    Ok(ExitCode::SUCCESS)
 }

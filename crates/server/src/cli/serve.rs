@@ -13,7 +13,7 @@ use rustix::process::{Resource, Rlimit};
 
 use super::lock::{self, LockError};
 use super::{
-    Installation, NOT_RUNNING_YET, PRODUCT, RunNodeFn, StartError, StartupReporter, VERSION, full_disk, texts,
+    Installation, NOT_RUNNING_YET, Outcome, PRODUCT, RunNodeFn, StartError, StartupReporter, VERSION, full_disk, texts,
 };
 use crate::stop_progress::{self, ProgressReader};
 use config::{Settings, shipped};
@@ -22,36 +22,27 @@ use config::{Settings, shipped};
 pub(super) const SERVE: &str = "__serve";
 
 /// Starts the node in the background. Returns when it serves, or when its start has failed.
-pub(super) fn start(install: &Installation) -> ExitCode {
-    let settings = match config::load(&install.root, &install.environment) {
-        Ok(settings) => settings,
-        Err(problems) => return super::fail(&problems.to_string()),
-    };
+pub(super) fn start(install: &Installation) -> Outcome {
+    let settings = install.load_settings()?;
     if let Some(pid) = lock::holder_pid(&settings.node.data_dir) {
-        return super::fail(&already_running_message(install, pid));
+        return Err(already_running_message(install, pid));
     }
     print_warnings(&settings);
-    let outcome = spawn_node_process(install, &settings);
-    if let Ok(Some(faults)) = outcome.as_ref().map(|text| text.strip_suffix("ready\n")) {
-        faults.lines().for_each(super::warn);
-    }
-    match outcome {
-        Ok(text) if text.ends_with("ready\n") => {
-            super::print(&format!("{PRODUCT} {VERSION} is started successfully!"));
-            if shipped::uses_built_in_config(&install.root) {
-                super::print(&texts::file_locations(&settings));
+    let text = spawn_node_process(install, &settings)?;
+    let Some(faults) = text.strip_suffix("ready\n") else {
+        return Err(match text.strip_prefix("failed: ") {
+            Some(why) => why.trim_end().to_owned(),
+            None => {
+                format!("{PRODUCT} {VERSION} ended while it started; see {}", stderr_path(&settings.log.dir).display())
             }
-            ExitCode::SUCCESS
-        }
-        Ok(text) => match text.strip_prefix("failed: ") {
-            Some(why) => super::fail(why.trim_end()),
-            None => super::fail(&format!(
-                "{PRODUCT} {VERSION} ended while it started; see {}",
-                stderr_path(&settings.log.dir).display()
-            )),
-        },
-        Err(why) => super::fail(&why),
+        });
+    };
+    faults.lines().for_each(super::warn);
+    super::print(&format!("{PRODUCT} {VERSION} is started successfully!"));
+    if shipped::uses_built_in_config(&install.root) {
+        super::print(&texts::file_locations(&settings));
     }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// The message for a start while the data directory is locked, most likely by the same node.
@@ -148,36 +139,34 @@ fn open_stderr(log_dir: &Path) -> io::Result<File> {
 
 /// Runs the node in the background process. Moves the pipe away from standard output, so that only the start's outcome is
 /// written to it.
-pub(super) fn run_in_background(install: &Installation, node: RunNodeFn) -> ExitCode {
+pub(super) fn run_in_background(install: &Installation, node: RunNodeFn) -> Outcome {
     let pipe = io::stdout().as_fd().try_clone_to_owned();
     let detached = rustix::stdio::dup2_stdout(io::stderr().as_fd());
     // Without its own process session the node would end with the terminal. The call fails only if the process leads a
     // process group already, which then is not the terminal's group.
     let _ = rustix::process::setsid();
     let (Ok(pipe), Ok(())) = (pipe, detached) else {
-        return super::fail("The standard output of the node's process cannot be used");
+        return Err("The standard output of the node's process cannot be used".to_owned());
     };
     let mut install = install.clone();
     // Standard output is now `stderr.log`, whose size has no limit: so the log must not write to the console.
     install.environment.set("EMQX_LOG__TO", "file");
-    load_settings_and_run(&install, node, StartupReporter::to_pipe(File::from(pipe)))
+    let ready = StartupReporter::to_pipe(File::from(pipe));
+    let settings = install.load_settings().inspect_err(|why| ready.report_failure(why))?;
+    run_and_report(&install, settings, node, &ready)
 }
 
 /// Runs the node in this terminal.
-pub(super) fn run_in_foreground(install: &Installation, node: RunNodeFn, ready: StartupReporter) -> ExitCode {
+pub(super) fn run_in_foreground(install: &Installation, node: RunNodeFn, ready: StartupReporter) -> Outcome {
     let mut install = install.clone();
     let variable = if install.environment.has_front_end() { "EMQX_DEFAULT_LOG_HANDLER" } else { "EMQX_LOG__TO" };
     install.environment.or_insert(variable, "console");
-    match config::load(&install.root, &install.environment) {
-        Ok(settings) => {
-            print_warnings(&settings);
-            if shipped::uses_built_in_config(&install.root) && !install.environment.prefers_loopback {
-                super::print(&texts::file_locations(&settings));
-            }
-        }
-        Err(problems) => return super::fail(&problems.to_string()),
+    let settings = install.load_settings()?;
+    print_warnings(&settings);
+    if shipped::uses_built_in_config(&install.root) && !install.environment.prefers_loopback {
+        super::print(&texts::file_locations(&settings));
     }
-    load_settings_and_run(&install, node, ready)
+    run_and_report(&install, settings, node, &ready)
 }
 
 /// Prints warnings on standard error before the node runs.
@@ -207,22 +196,14 @@ fn raise_open_file_limit() -> u64 {
     now.unwrap_or(u64::MAX)
 }
 
-fn load_settings_and_run(install: &Installation, node: RunNodeFn, ready: StartupReporter) -> ExitCode {
-    let ended = config::load(&install.root, &install.environment).map_err(|problems| problems.to_string()).and_then(
-        |settings| {
-            let (data_dir, log) = (settings.node.data_dir.clone(), settings.log.clone());
-            let way_out = settings.recovery_advice().map(|advice| format!("\n{advice}")).unwrap_or_default();
-            let ended = prepare_and_run(install, settings, node, &ready);
-            ended.map_err(|StartError(why)| full_disk::with_advice(why, &data_dir, &log) + &way_out)
-        },
-    );
-    match ended {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(why) => {
-            ready.report_failure(&why);
-            super::fail(&why)
-        }
-    }
+/// Runs the node. If it fails, the caller that waits for the start gets the cause and the advice.
+fn run_and_report(install: &Installation, settings: Settings, node: RunNodeFn, ready: &StartupReporter) -> Outcome {
+    let (data_dir, log) = (settings.node.data_dir.clone(), settings.log.clone());
+    let way_out = settings.recovery_advice().map(|advice| format!("\n{advice}")).unwrap_or_default();
+    prepare_and_run(install, settings, node, ready)
+        .map(|()| ExitCode::SUCCESS)
+        .map_err(|StartError(why)| full_disk::with_advice(why, &data_dir, &log) + &way_out)
+        .inspect_err(|why| ready.report_failure(why))
 }
 
 /// Prepares directory, lock, log and certificates, and runs the node until it ends.

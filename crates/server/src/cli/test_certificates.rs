@@ -6,6 +6,8 @@ use std::path::Path;
 use config::{Settings, shipped};
 use net::tls::installation::{self, KeyKind};
 
+use crate::files::write_error;
+
 /// Creates the certificates of the installation, if there are none or they have expired. The node starts even if that fails: the listeners that
 /// need the files report it.
 pub(super) fn provide(settings: &mut Settings) {
@@ -54,8 +56,7 @@ pub(super) fn renew(settings: &Settings, kind: Option<KeyKind>) -> Result<String
     let found = dirs.iter().find_map(|dir| Some((dir, installation::test_certificate_in(dir)?.0)));
     let (dir, present) = found
         .ok_or("This installation has no test certificates: it has others, or has never started. Nothing was done.")?;
-    installation::renew(dir, &host_names(settings), kind.unwrap_or(present))
-        .map_err(|error| format!("{} cannot be written: {error}", dir.display()))?;
+    installation::renew(dir, &host_names(settings), kind.unwrap_or(present)).map_err(write_error(dir))?;
     Ok(format!(
         "Renewed the test certificates in {}. Give the new cacert.pem to the clients. A running node uses them within 10 s.",
         dir.display()

@@ -3,9 +3,9 @@
 //! Each record keeps the time at which the old cluster wrote it. So later changes on this node stay, an import can be
 //! repeated, and a cluster that gets the records from this node keeps its newer records.
 
+use std::fs;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
-use std::{fs, io};
 
 use auth::passwords::LegacyHash;
 use broker::{ImportedSession, Stamp};
@@ -21,6 +21,7 @@ use store::Store;
 
 use super::own_data;
 use super::storage::CLIENT_RECORDS;
+use crate::files::write_error;
 use node::RecordStore;
 use node::delayed::DelayedStore;
 use node::retained::RetainedStore;
@@ -114,7 +115,7 @@ pub(super) fn check_no_import_pending(settings: &Settings) -> Result<(), String>
 /// A text for the operator: the store cannot be written. The node then does not start until the import is repeated.
 pub fn import(settings: &Settings, data: &ImportedData, more: MoreParts<'_>) -> Result<RecordCounts, String> {
     let dir = &settings.node.data_dir;
-    let failed = |error: io::Error| format!("{} cannot be written: {error}", dir.display());
+    let failed = write_error(dir);
     platform::atomic_file::write_atomically(&dir.join(UNFINISHED), b"").map_err(failed)?;
     let stored = store_all(settings, data, &[], more)?;
     let marker = dir.join(UNFINISHED);

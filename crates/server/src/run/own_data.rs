@@ -4,6 +4,8 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use crate::files::write_error;
+
 /// A marker file that exists from the creation of the store until a node runs on the store, or an import fills it.
 const UNUSED: &str = "store-unused";
 
@@ -18,15 +20,13 @@ pub(super) fn mark_unused_if_new(data_dir: &Path) -> Result<(), String> {
     if has_own_data(data_dir) {
         return Ok(());
     }
-    fs::write(data_dir.join(UNUSED), "").map_err(|error| format!("{} cannot be written: {error}", data_dir.display()))
+    fs::write(data_dir.join(UNUSED), "").map_err(write_error(data_dir))
 }
 
 /// Removes the marker of an unused store, because the store may have data from now on.
 pub(super) fn mark_as_used(data_dir: &Path) -> Result<(), String> {
     match fs::remove_file(data_dir.join(UNUSED)) {
-        Err(error) if error.kind() != ErrorKind::NotFound => {
-            Err(format!("{} cannot be written: {error}", data_dir.display()))
-        }
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(write_error(data_dir)(error)),
         _ => Ok(()),
     }
 }

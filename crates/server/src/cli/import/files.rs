@@ -9,8 +9,10 @@ use std::path::{Component, Path, PathBuf};
 use std::str::Utf8Chunk;
 
 use platform::{Clock, atomic_file};
+use tempfile::TempDir;
 
 use super::old_data::OldDataDir;
+use crate::files::{read_error, trial_dir, write_error};
 
 /// The directories of EMQ X's packages, each with the directory that replaces it in an installation.
 const PACKAGE_DIRS: [(&str, &str); 3] = [("/etc/emqx", "etc"), ("/var/lib/emqx", "data"), ("/var/log/emqx", "log")];
@@ -34,14 +36,13 @@ impl ImportedFiles {
         let mut files = ImportedFiles(BTreeMap::new());
         let mut dirs = vec![PathBuf::new()];
         while let Some(dir) = dirs.pop() {
-            let entries = fs::read_dir(etc.join(&dir)).map_err(|error| read_error_message(&etc.join(&dir), error))?;
+            let entries = fs::read_dir(etc.join(&dir)).map_err(read_error(&etc.join(&dir)))?;
             for entry in entries.flatten() {
                 let path = dir.join(entry.file_name());
                 if entry.path().is_dir() {
                     dirs.push(path);
                 } else {
-                    let content = FileContent::read_from(&entry.path())
-                        .map_err(|error| read_error_message(&entry.path(), error))?;
+                    let content = FileContent::read_from(&entry.path()).map_err(read_error(&entry.path()))?;
                     files.0.insert(Path::new("etc").join(path), content);
                 }
             }
@@ -84,7 +85,7 @@ impl ImportedFiles {
             match FileContent::read_from(&file) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 content => {
-                    let content = content.map_err(|error| read_error_message(&file, error))?;
+                    let content = content.map_err(read_error(&file))?;
                     self.0.insert(Path::new("data").join(name), content);
                 }
             }
@@ -93,13 +94,10 @@ impl ImportedFiles {
     }
 
     /// Writes the files to a directory that only this user can read and that is deleted when the result is dropped.
-    pub fn write_to_temp_dir(&self) -> Result<TemporaryCopy, String> {
-        let name = format!("emqx-import-{}-{}", std::process::id(), Clock::epoch().0);
-        let dir = std::env::temp_dir().join(name);
-        let failed = |error: io::Error| format!("{} cannot be written: {error}", dir.display());
-        fs::DirBuilder::new().mode(0o700).create(&dir).map_err(failed)?;
-        let trial = TemporaryCopy(dir.clone());
-        self.0.iter().try_for_each(|(path, content)| content.write(&dir.join(path))).map_err(failed)?;
+    pub fn write_to_temp_dir(&self) -> Result<TempDir, String> {
+        let trial = trial_dir().map_err(write_error(&std::env::temp_dir()))?;
+        let dir = trial.path();
+        self.0.iter().try_for_each(|(path, content)| content.write(&dir.join(path))).map_err(write_error(dir))?;
         Ok(trial)
     }
 
@@ -169,20 +167,6 @@ impl FileContent {
     }
 }
 
-/// A directory that is deleted when the value is dropped.
-pub(super) struct TemporaryCopy(pub PathBuf);
-
-impl Drop for TemporaryCopy {
-    fn drop(&mut self) {
-        // An error is ignored, because the directory is among the system's temporary files and may stay there.
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
-fn read_error_message(path: &Path, error: io::Error) -> String {
-    format!("{} cannot be read: {error}", path.display())
-}
-
 fn is_conf(path: &Path) -> bool {
     path.extension().is_some_and(|ending| ending == "conf")
 }
@@ -217,6 +201,7 @@ mod tests {
         );
         fs::create_dir_all(old.join("certs")).unwrap();
         fs::write(old.join("emqx.conf"), conf).unwrap();
+        fs::write(old.join("latin.conf"), b"# M\xfcller\nacl_file = /etc/emqx/a\n").unwrap();
         fs::write(old.join("certs/key.pem"), "key").unwrap();
         fs::set_permissions(old.join("certs/key.pem"), fs::Permissions::from_mode(0o400)).unwrap();
         fs::write(dir.path().join("renewed.pem"), "1").unwrap();
@@ -226,7 +211,7 @@ mod tests {
 
         let files = ImportedFiles::read(&old).unwrap().with_rewritten_paths(&old, dir.path());
         let trial = files.write_to_temp_dir().unwrap();
-        let place = trial.0.clone();
+        let place = trial.path().to_owned();
         assert_eq!(fs::read_to_string(place.join("etc/certs/cert.pem")).unwrap(), "1");
         assert_eq!(fs::metadata(&place).unwrap().permissions().mode() & 0o777, 0o700);
         drop(trial);
@@ -236,6 +221,7 @@ mod tests {
         assert_eq!(fs::read_to_string(backup.join("etc/emqx.conf")).unwrap(), "own");
         let moved = "node.data_dir = data\nacl_file = etc/acl.conf\nx = /srv/etc/emqx/a\ny = /etc/emqx-2/a\nplugins.etc_dir = etc/plugins/\n";
         assert_eq!(fs::read_to_string(root.join("etc/emqx.conf")).unwrap(), moved);
+        assert_eq!(fs::read(root.join("etc/latin.conf")).unwrap(), b"# M\xfcller\nacl_file = etc/a\n");
         assert_eq!(
             fs::read_link(root.join("etc/certs/cert.pem")).unwrap(),
             fs::canonicalize(dir.path().join("renewed.pem")).unwrap()

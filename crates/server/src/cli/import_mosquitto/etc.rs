@@ -11,6 +11,7 @@ use mosquitto::{Conversion, NewFile, Setting};
 
 use super::super::installation::Installation;
 use super::{markers, section};
+use crate::files::read_error;
 
 pub(super) const MAIN: &str = "etc/emqx.conf";
 /// The beginning of a comment in the main file that records another file of the import, with its checksum.
@@ -85,7 +86,7 @@ impl EtcFiles {
         let file = self.root.join(path);
         let text = match text_file::read(&file, Comments::Lines) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && path != MAIN => return Ok(()),
-            read => read.map_err(|error| format!("{} cannot be read: {error}", file.display()))?,
+            read => read.map_err(read_error(&file))?,
         };
         let (original, section) = section::undo(&text).ok_or_else(|| {
             format!(
@@ -152,7 +153,7 @@ impl EtcFiles {
         let file = self.root.join(path);
         let old = match fs::read(&file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            read => read.map_err(|error| format!("{} cannot be read: {error}", file.display()))?,
+            read => read.map_err(read_error(&file))?,
         };
         let is_shipped = shipped::FILES.iter().any(|(name, text)| *name == path && text.as_bytes() == old);
         let is_imported =

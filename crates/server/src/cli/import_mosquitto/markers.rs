@@ -31,7 +31,7 @@ pub fn check_start(install: &Installation) -> Result<(), String> {
             && settings.values.text("uniform_login_refusal").is_none()
     };
     let marker = data_dir.join(FINISHED);
-    if marker.exists() && config::load(&install.root, &install.environment).is_ok_and(is_shipped) {
+    if marker.exists() && install.load_settings().is_ok_and(is_shipped) {
         return Err(format!(
             "The data of this node was imported from Mosquitto, but {} has the shipped settings, without its listeners and rules. Restore the \
              directory that the import wrote; in a container it must be a volume. To start without it, delete {}",

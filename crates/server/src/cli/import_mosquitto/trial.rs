@@ -1,31 +1,32 @@
 //! A temporary installation in which the real loader checks new files. It has links to all files that stay as they are.
 
-use std::fs::{self, DirBuilder};
-use std::io;
-use std::os::unix::fs::{DirBuilderExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use config::{Environment, Problems, Settings};
+use tempfile::TempDir;
 
 use super::super::installation::Installation;
 use super::etc::{EtcFiles, MAIN};
 
 /// The directory is deleted when the value is dropped. Only this user can enter it.
 pub(super) struct Trial {
-    dir: PathBuf,
+    dir: TempDir,
     root: PathBuf,
     environment: Environment,
 }
 
 impl Trial {
     pub fn new(install: &Installation, files: &EtcFiles) -> Result<Trial, String> {
-        let dir = std::env::temp_dir().join(format!("emqx-import-{:x}", u64::from_ne_bytes(platform::random::bytes())));
-        let failed = |error: io::Error| format!("The new settings cannot be tried in {}: {error}", dir.display());
-        DirBuilder::new().mode(0o700).create(&dir).map_err(failed)?;
+        let failed = |error: io::Error| {
+            format!("The new settings cannot be tried in {}: {error}", std::env::temp_dir().display())
+        };
+        let dir = crate::files::trial_dir().map_err(failed)?;
         let mut environment = install.environment.clone();
         environment.set("EMQX_NODE__DATA_DIR", &install.data_dir.to_string_lossy());
-        let trial = Trial { dir: dir.clone(), root: install.root.clone(), environment };
-        link_entries(&install.root, &dir).map_err(failed)?;
+        let trial = Trial { dir, root: install.root.clone(), environment };
+        link_entries(&install.root, trial.dir.path()).map_err(failed)?;
         for (path, bytes, _) in files.contents() {
             // The main file of a package names the directory of the plugins by its absolute path.
             let tail = if path == MAIN && files.has_plugin_files { "\nplugins.etc_dir = etc/plugins\n" } else { "" };
@@ -38,31 +39,24 @@ impl Trial {
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let parents: Vec<&Path> = path.ancestors().skip(1).collect();
         for parent in parents.into_iter().rev().skip(1) {
-            let dir = self.dir.join(parent);
+            let dir = self.dir.path().join(parent);
             remove_link(&dir)?;
             if !dir.exists() {
                 fs::create_dir(&dir)?;
                 link_entries(&self.root.join(parent), &dir)?;
             }
         }
-        remove_link(&self.dir.join(path))?;
-        fs::write(self.dir.join(path), bytes)
+        remove_link(&self.dir.path().join(path))?;
+        fs::write(self.dir.path().join(path), bytes)
     }
 
     pub fn load(&self) -> Result<Settings, Problems> {
-        config::load(&self.dir, &self.environment)
+        config::load(self.dir.path(), &self.environment)
     }
 
     /// Replaces the paths of the trial in a message by those of the installation.
     pub fn with_real_paths(&self, text: &str) -> String {
-        text.replace(&*self.dir.to_string_lossy(), &self.root.to_string_lossy())
-    }
-}
-
-impl Drop for Trial {
-    fn drop(&mut self) {
-        // An error is ignored, because the directory is among the system's temporary files and may stay there.
-        let _ = fs::remove_dir_all(&self.dir);
+        text.replace(&*self.dir.path().to_string_lossy(), &self.root.to_string_lossy())
     }
 }
 

@@ -16,6 +16,7 @@ use super::super::lock::{self, DataLock, LockError};
 use super::super::user;
 use super::etc::EtcFiles;
 use super::markers::{self, FINISHED, UNFINISHED};
+use crate::files::write_error;
 use crate::run;
 
 /// Entries of the data directory that a failed first start or an interrupted import leaves too.
@@ -115,7 +116,7 @@ impl StagedImport {
             fs::rename(new, file).and_then(|()| sync_parent(file)).map_err(write_error(file))?;
         }
         user::become_previous_user(&self.data_dir);
-        let settings = config::load(&install.root, &install.environment).map_err(|problems| problems.to_string())?;
+        let settings = install.load_settings()?;
         let closed = run::check_start_files(&settings)?.closed;
         if closed.is_empty() { Ok(settings) } else { Err(closed.join("\n")) }
     }
@@ -201,8 +202,4 @@ fn create_parents(file: &Path, node: Owner, created: &mut Vec<PathBuf>) -> io::R
     }
     fs::set_permissions(dir, Permissions::from_mode(0o750))?;
     sync_parent(dir)
-}
-
-fn write_error(path: &Path) -> impl Fn(io::Error) -> String {
-    move |error| format!("{} cannot be written: {error}", path.display())
 }

@@ -17,6 +17,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
+use crate::files::write_error;
 use files::NewFile;
 use host::Host;
 use issuer::Issuer;
@@ -107,7 +108,7 @@ impl Plan {
 
 fn create_installation(dir: &Path, host: &Host, new_files: &[NewFile]) -> Result<(), String> {
     let (staging, root) = (dir.join(".installation.new"), host.root(dir));
-    let failed = |error: io::Error| format!("{} cannot be written: {error}", root.display());
+    let failed = write_error(&root);
     if files::exists(&staging) {
         fs::remove_dir_all(&staging).map_err(failed)?;
     }

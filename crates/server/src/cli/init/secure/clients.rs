@@ -14,6 +14,7 @@ use super::files::{self, NewFile};
 use super::options::split_words;
 use super::report::quoted;
 use super::state::State;
+use crate::files::write_error;
 
 const CA_CERT: &str = "client-ca.pem";
 const CA_KEY: &str = "client-ca.key";
@@ -58,8 +59,7 @@ pub(in crate::cli) fn issue(words: &[String]) -> Result<String, String> {
     let _lock = files::lock_dir(dir).map_err(refused)?;
     let (is_private, is_first) = (own.is_none(), !files::exists(&dir.join(FOLDER)));
     let authority = own.map_or_else(|| private_authority(dir, kind, is_first), Ok).map_err(refused)?;
-    files::create_private_dir(&dir.join(FOLDER))
-        .map_err(|error| format!("{} cannot be written: {error}", dir.display()))?;
+    files::create_private_dir(&dir.join(FOLDER)).map_err(write_error(dir))?;
     let wanted =
         Vec::from_iter(names.iter().filter(|name| options.contains_key("--renew") || !has_valid_files(dir, name)));
     for (done, name) in wanted.iter().enumerate() {

@@ -5,6 +5,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
+use crate::files::{read_error, write_error};
+
 /// The certificate of the CA, its key, and the state. They are beside the installations.
 pub(super) const CA_CERT: &str = "ca.pem";
 pub(super) const CA_KEY: &str = "ca.key";
@@ -28,7 +30,7 @@ impl NewFile {
 
     pub fn write(&self, dir: &Path) -> Result<(), String> {
         let path = dir.join(&self.path);
-        self.write_by_rename(&path).map_err(|error| format!("{} cannot be written: {error}", path.display()))
+        self.write_by_rename(&path).map_err(write_error(&path))
     }
 
     /// Writes the file. A different one stays as `NAME.old1`, or with the next free number.
@@ -37,7 +39,7 @@ impl NewFile {
         if path.exists() && !self.is_at(&path) {
             let mut names = (1..u32::MAX).map(|number| dir.join(format!("{}.old{number}", self.path)));
             let backup = names.find(|name| !exists(name)).expect("no directory has that many files");
-            fs::copy(&path, &backup).map_err(|error| format!("{} cannot be written: {error}", backup.display()))?;
+            fs::copy(&path, &backup).map_err(write_error(&backup))?;
         }
         self.write(dir)
     }
@@ -71,7 +73,7 @@ pub(super) fn exists(path: &Path) -> bool {
 }
 
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
-    fs::read(path).map_err(|error| format!("{} cannot be read: {error}", path.display()))
+    fs::read(path).map_err(read_error(path))
 }
 
 pub(super) fn create_private_dir(dir: &Path) -> io::Result<()> {
