@@ -32,45 +32,32 @@ const KNOWN: &[&str] = &[
     "emqx_telemetry",
 ];
 
-/// A decoded record, or the key of a record that cannot be decoded.
-type DecodedRow<T> = Result<T, String>;
+/// Decodes the fields of a record.
+type RowParser<T> = fn(&[Term]) -> Option<T>;
 
 impl Database {
     /// Reads all tables, and records which files are damaged or unreadable.
     pub fn read_all(&mut self) -> ImportedData {
         let mut data = ImportedData::default();
-        let users = self.read("emqx_user", TableKind::Unique, |record| decode_row(record, parse_user));
-        data.users = data.keep_valid_rows("user", users).collect();
+        data.users.extend(self.read_valid("emqx_user", "user", parse_user, &mut data.invalid));
         // Early 4.3 releases have one record per ACL entry in `emqx_acl`. Later releases migrate them to `emqx_acl2` at run
         // time.
-        let old = self.read("emqx_acl", TableKind::Shared, |record| decode_row(record, parse_old_acl_record));
-        for (holder, entry) in data.keep_valid_rows("right", old).flatten().collect::<Vec<_>>() {
-            data.add_acl_entry(&holder, entry);
-        }
-        let new = self.read("emqx_acl2", TableKind::Unique, |record| decode_row(record, parse_acl2_record));
-        for (holder, acl) in data.keep_valid_rows("right", new).collect::<Vec<_>>() {
+        let old = self.read_valid("emqx_acl", "right", parse_old_acl_record, &mut data.invalid);
+        old.into_iter().flatten().for_each(|(holder, entry)| data.add_acl_entry(&holder, entry));
+        for (holder, acl) in self.read_valid("emqx_acl2", "right", parse_acl2_record, &mut data.invalid) {
             acl.into_iter().for_each(|entry| data.add_acl_entry(&holder, entry));
         }
-        let bans = self.read("emqx_banned", TableKind::Unique, |record| decode_row(record, parse_ban));
-        data.bans = data.keep_valid_rows("ban", bans).collect();
-        let applications = self.read("mqtt_app", TableKind::Unique, |record| decode_row(record, parse_application));
-        let users = self.read("mqtt_admin", TableKind::Unique, |record| decode_row(record, parse_dashboard_user));
-        let applications = data.keep_valid_rows("application", applications);
-        data.accounts = applications.chain(data.keep_valid_rows("dashboard user", users)).collect();
-        let retained =
-            self.read("emqx_retainer", TableKind::Unique, |record| decode_row(record, parse_retained_message));
+        let invalid = &mut data.invalid;
+        data.bans.extend(self.read_valid("emqx_banned", "ban", parse_ban, invalid));
+        data.accounts.extend(self.read_valid("mqtt_app", "application", parse_application, invalid));
+        data.accounts.extend(self.read_valid("mqtt_admin", "dashboard user", parse_dashboard_user, invalid));
+        data.retained = self.read_valid("emqx_retainer", "retained message", parse_retained_message, invalid);
         // Skip `$SYS` topics: the new node publishes its own messages there.
-        let is_of_client = |message: &Message| !message.view().topic.starts_with("$SYS/");
-        data.retained = data.keep_valid_rows("retained message", retained).filter(is_of_client).collect();
+        data.retained.retain(|message| !message.view().topic.starts_with("$SYS/"));
         data.retained.sort_by(|a, b| a.topic_bytes().cmp(b.topic_bytes()));
-        let delayed =
-            self.read("emqx_mod_delayed", TableKind::Unique, |record| decode_row(record, parse_delayed_message));
-        data.delayed = data.keep_valid_rows("delayed message", delayed).collect();
-        let rules = self.read("emqx_rule", TableKind::Unique, |record| decode_row(record, rule_rows::rule_to_json));
-        data.rule_rows.rules = data.keep_valid_rows("rule", rules).collect();
-        let resources =
-            self.read("emqx_resource", TableKind::Unique, |record| decode_row(record, rule_rows::resource_to_json));
-        data.rule_rows.resources = data.keep_valid_rows("resource", resources).collect();
+        data.delayed = self.read_valid("emqx_mod_delayed", "delayed message", parse_delayed_message, invalid);
+        data.rule_rows.rules = self.read_valid("emqx_rule", "rule", rule_rows::rule_to_json, invalid);
+        data.rule_rows.resources = self.read_valid("emqx_resource", "resource", rule_rows::resource_to_json, invalid);
         for table in self.tables().into_iter().filter(|table| !KNOWN.contains(&table.as_str())) {
             let names = self.read(&table, TableKind::Unique, record_key);
             let kind = OTHERS.iter().find(|(name, _)| *name == table).map(|(_, kind)| (*kind).to_owned());
@@ -81,20 +68,22 @@ impl Database {
         }
         data
     }
-}
 
-impl ImportedData {
-    /// Returns the valid rows, and adds the keys of the other rows to `invalid`.
-    fn keep_valid_rows<T>(&mut self, kind: &str, rows: Vec<DecodedRow<T>>) -> impl Iterator<Item = T> + use<T> {
-        let (valid, invalid): (Vec<_>, Vec<_>) = rows.into_iter().partition(Result::is_ok);
-        self.invalid.extend(invalid.into_iter().filter_map(Result::err).map(|key| format!("{kind} {key}")));
-        valid.into_iter().flatten()
+    /// Returns the valid rows of a table, and adds the keys of the others to `invalid`, as those of a `noun`.
+    fn read_valid<T: PartialEq>(
+        &mut self,
+        table: &str,
+        noun: &str,
+        parse: RowParser<T>,
+        invalid: &mut Vec<String>,
+    ) -> Vec<T> {
+        let kind = if table == "emqx_acl" { TableKind::Shared } else { TableKind::Unique };
+        let rows = self.read(table, kind, |record| {
+            let fields = tuple_elements(record).and_then(|parts| parts.get(1..)).unwrap_or_default();
+            parse(fields).ok_or_else(|| record_key(record))
+        });
+        rows.into_iter().filter_map(|row| row.map_err(|key| invalid.push(format!("{noun} {key}"))).ok()).collect()
     }
-}
-
-fn decode_row<T>(record: &Term, read: fn(&[Term]) -> Option<T>) -> DecodedRow<T> {
-    let parts = tuple_elements(record).and_then(|parts| parts.get(1..)).unwrap_or_default();
-    read(parts).ok_or_else(|| record_key(record))
 }
 
 /// Parses whom a record applies to: `{clientid, Id}`, `{username, Name}` or `all`.
