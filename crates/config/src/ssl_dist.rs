@@ -99,10 +99,7 @@ fn parse_side_options(name: &str, options: &[Term], root: &Path) -> Result<DistT
 
 fn as_name_and_value(term: &Term) -> Result<(&str, &Term), String> {
     match term {
-        Term::Tuple(parts) => match parts.as_slice() {
-            [Term::Atom(name), value] => Ok((name, value)),
-            _ => Err(format!("{term} is not {{name, value}}")),
-        },
+        Term::Tuple(parts) if let [Term::Atom(name), value] = parts.as_slice() => Ok((name, value)),
         _ => Err(format!("{term} is not {{name, value}}")),
     }
 }

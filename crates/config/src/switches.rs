@@ -168,10 +168,7 @@ fn format_entry(name: &str, switch: EnabledState) -> String {
 fn parse_entry(term: &Term) -> Option<(String, bool)> {
     match term {
         Term::Atom(name) => Some((name.clone(), true)),
-        Term::Tuple(parts) => match parts.as_slice() {
-            [Term::Atom(name), Term::Atom(on)] => Some((name.clone(), on == "true")),
-            _ => None,
-        },
+        Term::Tuple(parts) if let [Term::Atom(name), Term::Atom(on)] = &parts[..] => Some((name.clone(), on == "true")),
         _ => None,
     }
 }

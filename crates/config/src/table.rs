@@ -138,22 +138,8 @@ pub(crate) fn word_matches(declared: &str, word: &str) -> bool {
 
 /// Returns the words of a key; `\.` is a dot inside a word.
 pub(crate) fn split_words(key: &str) -> impl Iterator<Item = &str> {
-    let mut rest = Some(key);
-    std::iter::from_fn(move || {
-        let text = rest?;
-        let bytes = text.as_bytes();
-        let end = (0..bytes.len()).find(|&i| bytes[i] == b'.' && (i == 0 || bytes[i - 1] != b'\\'));
-        match end {
-            Some(end) => {
-                rest = Some(&text[end + 1..]);
-                Some(&text[..end])
-            }
-            None => {
-                rest = None;
-                Some(text)
-            }
-        }
-    })
+    let mut previous = '.';
+    key.split(move |letter| std::mem::replace(&mut previous, letter) != '\\' && letter == '.')
 }
 
 /// Type of a setting.
