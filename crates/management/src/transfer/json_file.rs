@@ -332,7 +332,7 @@ mod tests {
     use super::*;
 
     fn open(text: impl Into<Vec<u8>>) -> Result<JsonFile, ExportError> {
-        Ok(JsonFile::open(Box::new(Cursor::new(text.into())), &std::env::temp_dir())?)
+        JsonFile::open(Box::new(Cursor::new(text.into())), &std::env::temp_dir())
     }
 
     fn items(file: &mut JsonFile, name: &str) -> Result<Vec<Value>, ExportError> {

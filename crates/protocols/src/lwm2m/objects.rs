@@ -208,7 +208,7 @@ mod tests {
         for (text, cause) in
             [(&*bad_id, "line 4 has the ID \"x\""), ("<LWM2M>", "invalid XML"), ("<html/>", "no <Object>")]
         {
-            let error = objects.add_file(&text).unwrap_err();
+            let error = objects.add_file(text).unwrap_err();
             assert!(error.contains(cause), "{error}");
         }
         assert!(objects == Objects::standard());
