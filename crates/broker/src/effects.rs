@@ -188,9 +188,6 @@ pub trait ConnectionEffects {
     /// Keeps the output of a connection back until all destinations know the routes of this shard.
     fn hold_until_routed(&mut self, conn: ConnId);
 
-    /// Keeps the output of a connection back until the next entry of [`crate::Shard::take_session_changes`] is on disk.
-    fn hold_until_stored(&mut self, conn: ConnId);
-
     /// Reads from a connection again.
     fn resume(&mut self, conn: ConnId);
 
@@ -250,7 +247,7 @@ pub trait PeerEffects {
     fn send_session(&mut self, peer: Destination, client: &str, session: crate::ByteChain);
 }
 
-/// The stores of the node: retained and delayed messages, and the session log.
+/// The stores of the node: retained and delayed messages.
 pub trait StorageEffects {
     /// Retains a message, or deletes the retained message of its topic if the payload is empty. If the write has to reach
     /// the disk first, [`crate::Shard::on_hold_released`] is called with the ticket. For a will, `at` is its timestamp. Returns
@@ -286,10 +283,6 @@ pub trait StorageEffects {
     /// disk, [`crate::Shard::on_hold_released`] is called with the ticket. Returns false if there is no capacity for it. Called where
     /// [`crate::Settings::delayed`] is set.
     fn store_delayed(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool;
-
-    /// Asks whether the entries of [`crate::Shard::take_session_changes`] so far are on disk. If not yet, [`crate::Shard::on_routes_synced`] is called
-    /// with the ticket.
-    fn await_sessions_stored(&mut self, ticket: Ticket) -> Completion;
 }
 
 /// A function that returns the reason why a sink buffer currently accepts no records (back-pressure), if any.

@@ -44,7 +44,7 @@ pub use observers::rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewritte
 pub use observers::selection::{Selection, Selector, SelectorScope};
 
 pub use sessions::{
-    EvictionOptions, ImportedSession, LogEntry, RemainingClientCounts, SessionMoveCounts, StoredSession,
+    EvictionOptions, ImportedSession, MigrationProgress, RemainingClientCounts, SessionMoveCounts, StoredSession,
     StoredSessions, Victim, handoff_client_id,
 };
 pub use shard::{PacketInput, Shard, ShardConfig, assigned_client_id, check_filter};

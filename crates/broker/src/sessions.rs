@@ -1,8 +1,8 @@
-//! The ways to keep a session: in memory, on the disk of this node (`local`), or on a quorum of disks (`quorum`). Sessions of the
-//! first two kinds move between nodes by `handoff` (ADR 0075).
+//! The ways to keep a session: in memory, or on a quorum of disks (`quorum`). Sessions in memory move between nodes by `handoff`
+//! (ADR 0075).
 //!
 //! The MQTT files of `shard/` reach all this only through the *calls* below, which are methods of `ShardSessions` or of the shard.
-//! Everything else here is private, or is an input of the driver, such as the notices of the replica, handoff frames, the session log and
+//! Everything else here is private, or is an input of the driver, such as the notices of the replica, handoff frames and
 //! a stop. The shard itself uses one of these inputs, `log_records`. `docs/dev/replicated-sessions.md` and `docs/dev/wills.md` explain the protocols.
 //!
 //! | file in `calls/` | event | calls |
@@ -19,6 +19,7 @@
 //! | other file | task |
 //! |---|---|
 //! | `state`, `durability`, `transit`, `step` | the state of a shard, of a client, and of a session that moves |
+//! | `header`, `log_migration` | the encoded header of a session; the sessions that an earlier release or an import has stored |
 //! | `takeover`, `claims`, `ownership`, `owner_checks`, `resumed_rights` | the right of a connection to its client id |
 //! | `queue`, `wills`, `will_rights` | the mailbox and the will of a session; the right to publish that will |
 //! | `queue_view`, `removal` | the view of operators into the queues in memory; their removal of a message in flight |
@@ -31,7 +32,8 @@ mod claims;
 mod durability;
 mod evict;
 pub mod handoff;
-mod local;
+mod header;
+mod log_migration;
 mod owner_checks;
 mod ownership;
 mod queue;
@@ -54,7 +56,7 @@ pub(crate) use durability::OpaqueDurability;
 pub use evict::{EvictionOptions, RemainingClientCounts};
 pub use handoff::migration::handoff_client_id;
 pub use handoff::pushes::SessionMoveCounts;
-pub use local::session_log::{ImportedSession, LogEntry, StoredSession, StoredSessions};
+pub use log_migration::{ImportedSession, MigrationProgress, StoredSession, StoredSessions};
 pub use shortage::Victim;
 pub(crate) use state::ShardSessions;
 pub(crate) use step::OpaqueStep;

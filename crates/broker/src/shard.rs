@@ -15,7 +15,7 @@
 //! | [`Tickets`] | the holds that acknowledgements wait for | `publish`, `acknowledge` |
 //! | [`PublicationMarks`] | how far the publications of each shard have come | `dispatch`, `forward`, `burst` |
 //! | [`GatewayClients`] | the ids as which gateway clients act, and their route caches | `connect`, `publish` |
-//! | [`ShardSessions`] | the state of `quorum`, `local` and the handoff | [`crate::sessions`] only |
+//! | [`ShardSessions`] | the state of `quorum` and the handoff | [`crate::sessions`] only |
 
 pub(crate) mod access;
 mod acknowledge;
@@ -78,7 +78,7 @@ use crate::routing::group_backlog::GroupBacklog;
 use crate::routing::lookup::ShardTargetCache;
 use crate::routing::publication_marks::PublicationMarks;
 use crate::routing::subscriptions::Subscriptions;
-use crate::sessions::{Changed, ShardSessions};
+use crate::sessions::ShardSessions;
 use crate::shard::events::Reporter;
 use crate::{ConnInfo, Directory, Effects, EventKind, Tickets};
 
@@ -118,8 +118,7 @@ pub struct ShardConfig {
 /// 2. calls [`Shard::expire`] if the time of [`Shard::wake_at`] has come,
 /// 3. calls [`Shard::publish_follow_ups`] if its observers have any,
 /// 4. calls [`Shard::take_batch`] until it returns `None`; before that it may postpone small batches, or release them,
-/// 5. stores [`Shard::take_session_changes`],
-/// 6. writes the output of the connections, and sleeps at most until [`Shard::wake_at`].
+/// 5. writes the output of the connections, and sleeps at most until [`Shard::wake_at`].
 ///
 /// Queries are allowed between any two calls. [`Shard::tickets`] lets the driver add its own holds to an acknowledgement.
 pub struct Shard {
@@ -280,14 +279,6 @@ impl Shard {
                     // The session forgets a QoS 2 message whose PUBREL does not arrive in time. Only the oldest such message
                     // needs a timer, because it expires first.
                     let is_first = published.qos == QoS::ExactlyOnce && session.awaiting_rel_count() == 1;
-                    if published.qos == QoS::ExactlyOnce {
-                        self.sessions.session_changed(
-                            slot,
-                            Changed::ConfirmedState,
-                            &mut self.clients,
-                            &self.subscriptions,
-                        );
-                    }
                     (self.source.is_dup, self.source.qos) = (published.dup, publish.qos);
                     used = self.publish_from_client(slot, conn, &published, input, now, fx);
                     if is_first {
@@ -399,7 +390,8 @@ impl Shard {
             subscriptions: self.subscriptions.count,
             subscriptions_shared: self.subscriptions.shared_count,
             filters: self.subscriptions.index.len() as u64,
-            ..self.sessions.gauges()
+            sessions_stored: self.sessions.stored_count() as u64,
+            ..Gauges::default()
         }
     }
 

@@ -46,9 +46,6 @@ macro_rules! stubs {
     (hold_until_routed) => {
         fn hold_until_routed(&mut self, _: $crate::ConnId) {}
     };
-    (hold_until_stored) => {
-        fn hold_until_stored(&mut self, _: $crate::ConnId) {}
-    };
     (try_consume_quota) => {
         fn try_consume_quota(&mut self, _: $crate::ConnId) -> bool { true }
     };
@@ -108,9 +105,6 @@ macro_rules! stubs {
     };
     (store_delayed) => {
         fn store_delayed(&mut self, _: &mqtt::MessageRef<'_>, _: mqtt::Epoch, _: $crate::Stamp, _: $crate::Ticket) -> bool { false }
-    };
-    (await_sessions_stored) => {
-        fn await_sessions_stored(&mut self, _: $crate::Ticket) -> $crate::Completion { $crate::Completion::Over }
     };
     ($first:ident, $($name:ident),+ $(,)?) => {
         $crate::stubs!($first);

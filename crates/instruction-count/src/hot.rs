@@ -139,7 +139,7 @@ impl NodeEffects for MemoryEffects {
 }
 
 impl ConnectionEffects for MemoryEffects {
-    broker::stubs!(hold_until_routed, hold_until_stored, try_consume_quota, pause, hold_back_input, resume);
+    broker::stubs!(hold_until_routed, try_consume_quota, pause, hold_back_input, resume);
     broker::stubs!(is_being_read);
 
     #[inline(always)]
@@ -189,7 +189,7 @@ impl PeerEffects for MemoryEffects {
 }
 
 impl StorageEffects for MemoryEffects {
-    broker::stubs!(store_delayed, await_sessions_stored);
+    broker::stubs!(store_delayed);
 
     fn retain(
         &mut self,

@@ -237,10 +237,8 @@ pub struct Gauges {
     pub filters: u64,
     /// Number of filters in the whole cluster that only replicated sessions subscribe to.
     pub replicated_routes: u64,
-    /// Sessions on disk (`sessions.stored`).
+    /// Sessions of a stored session log that the Raft log does not have yet (`sessions.stored`).
     pub sessions_stored: u64,
-    /// Size in bytes of the log of stored sessions (`sessions.log_bytes`).
-    pub session_log_bytes: u64,
 }
 
 impl Gauges {
@@ -253,7 +251,6 @@ impl Gauges {
         self.filters += other.filters;
         self.replicated_routes += other.replicated_routes;
         self.sessions_stored += other.sessions_stored;
-        self.session_log_bytes += other.session_log_bytes;
     }
 }
 

@@ -1,17 +1,15 @@
-//! Measures how long this node was down, for the expiry of sessions with durability `local`. They expire by the wall clock,
+//! Measures how long this node was down, for the expiry of the sessions in a stored session log. They expire by the wall clock,
 //! which may be hours ahead after a start. So downtime counts only as far as the uptime of the host confirms it.
 //! The sessions and the file have times of [`Clock::steady_epoch`], so a jump during the last run does not count either.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::path::Path;
 
 use consensus::Uptime;
 use platform::Clock;
 
-/// File in the data directory with the wall clock time and the host uptime at which the node last ran.
+/// File in the data directory with the wall clock time and the host uptime at which a node with `local` last ran.
 const FILE: &str = "last-run";
-const NOTE_EVERY: Duration = Duration::from_secs(10);
 
 /// Reads the uptime of the host. The boot id in the result is 0 if the system does not provide it.
 pub fn host_uptime() -> Uptime {
@@ -31,14 +29,3 @@ pub fn unconfirmed_downtime_ms(data_dir: &Path, clock: &Clock) -> u64 {
     clock.steady_epoch().0.saturating_sub(unix).saturating_sub(host_uptime().since(Uptime { boot, ms }))
 }
 
-/// Periodically writes the wall clock time and the host uptime to disk, until the future is dropped.
-pub async fn record_last_run(data_dir: PathBuf, clock: &Clock) {
-    loop {
-        let (file, Uptime { boot, ms }) = (data_dir.join(FILE), host_uptime());
-        let text = format!("{} {boot} {ms}\n", clock.steady_epoch().0);
-        // If the write fails, the older file remains, and less of the next downtime counts.
-        let _ = platform::task::spawn_blocking(move || platform::atomic_file::write_atomically(&file, text.as_bytes()))
-            .await;
-        tokio::time::sleep(NOTE_EVERY).await;
-    }
-}

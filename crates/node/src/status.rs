@@ -103,9 +103,9 @@ pub enum DeniedAction {
 pub struct StoredSessions {
     /// Some zone of the node stores its sessions: `mqtt.session_durability`.
     pub enabled: bool,
-    /// Sessions that are on the disk of this node only.
+    /// Sessions that are on the disk of this node only: those of `local` on 0.6, and until their migration.
     pub sessions: u64,
-    /// Size of their log.
+    /// Size of their log; 0 after release 0.6.
     pub log_bytes: u64,
     /// Clients that wait for the disk.
     pub waiting: u64,

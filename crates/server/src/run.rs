@@ -19,8 +19,8 @@ mod takeover;
 use std::sync::Arc;
 use std::thread;
 
+use broker::ShardConfig;
 use broker::routing::routes::Destination;
-use broker::{ShardConfig, StoredSession};
 use platform::task::spawn_local;
 use tokio::sync::oneshot;
 use tokio::task;
@@ -35,6 +35,7 @@ use integration::Integration;
 use net::tls;
 use node::Node;
 use node::control;
+use node::log_migration::SessionLogs;
 use node::ready::{StartError, StartupReporter};
 use node::replica::ReplicaHost;
 use node::shard::{ShardHandle, SharedNodeState, UnstartedShard};
@@ -117,7 +118,7 @@ struct PendingStart {
     may_replace_member: bool,
     /// Signals the end of the first round of discovery; `None` without automatic discovery.
     first_round: Option<oneshot::Receiver<()>>,
-    stored_sessions: Vec<StoredSession>,
+    session_logs: Option<SessionLogs>,
 }
 
 impl RunningNode {
@@ -176,8 +177,8 @@ impl RunningNode {
             taken_messages,
             background,
         };
-        let PreparedNode { may_replace_member, stored_sessions, .. } = prepared;
-        Ok((node, PendingStart { may_replace_member, first_round, stored_sessions }))
+        let PreparedNode { may_replace_member, session_logs, .. } = prepared;
+        Ok((node, PendingStart { may_replace_member, first_round, session_logs: Some(session_logs) }))
     }
 
     /// Runs the steps of [`lifecycle::start`]. Returns true if the node serves.
@@ -204,7 +205,11 @@ impl RunningNode {
                     self.admin.apply_rules().await;
                     self.integration.bridges.start().await;
                 }
-                StartStep::RestoreSessions => node.restore_sessions(std::mem::take(&mut pending.stored_sessions)).await,
+                StartStep::RestoreSessions => {
+                    if let Some(logs) = pending.session_logs.take() {
+                        node.migrate_session_logs(logs).await;
+                    }
+                }
                 StartStep::ApplyAcl => node.apply_acl_file().await,
                 StartStep::CatchUpFeatures => {
                     self.taken_messages.iter().for_each(|taken| taken.drop_if_taken_twice(&node));

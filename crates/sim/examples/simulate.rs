@@ -74,7 +74,7 @@ fn parse(mut args: impl Iterator<Item = String>) -> Option<Options> {
 fn all_kinds(count: u64) -> Vec<(u64, u64)> {
     let large = [sim::WITH_RACKS, sim::DIVIDED, sim::DIVIDING].map(|layout| quorum_kinds(layout, count / 10));
     let quorum = quorum_kinds(0, count).chain(large.into_iter().flatten());
-    let others = [sim::EXCLUSIVE, sim::EVACUATIONS, sim::STORED, sim::OPERATIONS].map(|first| (first, count / 4));
+    let others = [sim::EXCLUSIVE, sim::EVACUATIONS, sim::OPERATIONS].map(|first| (first, count / 4));
     quorum.chain([(0, count), (sim::DELIVERY, 10 * count)]).chain(others).collect()
 }
 

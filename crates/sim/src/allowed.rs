@@ -50,12 +50,10 @@ quotes! {
         CLEAN_TWICE: "Around a failure, wills of clean sessions, events and delayed messages may arrive twice. So may QoS 2 messages for clean sessions.",
         MERGE_REPEATS: "Messages and wills may then arrive twice and out of order, even with QoS 2.",
         SECOND_SESSION: "If a client got a second session during a network split, only the newer session remains afterwards.",
-        SESSION_ENDS: "`local` sessions return with the node, all others end.",
+        SESSION_ENDS: "Its sessions in memory end.",
         WILL_AT_END: "All others end, and the node publishes their wills, even those with a delay.",
         WILL_AT_LEAVE: "The other sessions of a node that leaves end, and it publishes their wills.",
         IN_TRANSIT: "Messages in transit to or from the node are lost.",
-        NODE_DOWN: "While a node is down, the others keep no messages for its sessions.",
-        LOCAL_TWICE: "After a crash, a QoS 2 message may arrive twice.",
         SPLIT_EXCLUSIVE: "Without a network split, at most one client holds an exclusive subscription",
     }
     "reference/details/failures.md" {
@@ -73,7 +71,7 @@ quotes! {
         SWITCH: "During the switch each client is disconnected once, without its will, and a message may arrive twice.",
         MERGED_SESSION: "It has the later expiry, and the subscriptions and messages of both.",
         STOP: "The node disconnects 2,000 clients a second",
-        NO_TAKER: "If no other node takes the sessions, those in `memory` end and `local` ones stay on the disk.",
+        NO_TAKER: "If no other node takes the sessions, they end.",
         ALONE_IN_TURN: "Two nodes that fail in turn each continue alone too, and can repeat and reorder messages, even with QoS 2.",
         OVERTAKING: "A session in memory, and any subscription with QoS 0, gets a publisher's messages in order within each connection of that publisher.",
         UNCOMMITTED_TWICE: "If a publisher repeats a QoS 2 message after a failure, subscriptions with QoS 0 and shared ones with a clean member may get it twice.",

@@ -9,7 +9,7 @@ use broker::access::AllowAll;
 use broker::replica::Replicas;
 use broker::replica::SessionGroup;
 use broker::routing::routes::Destination;
-use broker::{Settings, Shard, ShardConfig, StoredSessions};
+use broker::{Settings, Shard, ShardConfig};
 use cluster::{Identity, NodeName, Now, Origin, Records, Setup, Stamp};
 use control::lifecycle::{StopOutcome, StopSettings};
 use control::wire_ids::{ACCESS, RETAINED, TABLES};
@@ -33,10 +33,6 @@ pub struct Disk {
     /// State of the cluster machine.
     pub state: Option<Vec<u8>>,
     pub retained: BTreeMap<Vec<u8>, (Stamp, Option<Vec<u8>>)>,
-    /// The log of each shard's sessions.
-    pub sessions: BTreeMap<usize, StoredSessions>,
-    /// The [`Life::clock_offset`] of the process that has written these sessions.
-    pub clock_offset: u64,
     pub journals: Journals,
     pub delayed: DelayedStore,
 }

@@ -7,8 +7,6 @@ pub const CHAOS: u64 = 25_000;
 pub const EXCLUSIVE: u64 = 1 << 32;
 /// First seed of those runs with exclusive subscriptions that have evacuations.
 pub const EVACUATIONS: u64 = EXCLUSIVE + (1 << 28);
-/// First seed of the runs in which sessions are on the disk of their node.
-pub const STORED: u64 = 1 << 33;
 /// First seed of the runs in which a host with sessions in memory dies for good.
 pub const OPERATIONS: u64 = 3 << 32;
 /// First seed of the runs of `quorum`.
@@ -41,11 +39,10 @@ pub const DIVIDING: u64 = DIVIDED + WITH_RACKS;
 pub const DELIVERY: u64 = 1 << 35;
 
 /// In ascending order.
-pub const KINDS: [(&str, u64); 14] = [
+pub const KINDS: [(&str, u64); 13] = [
     ("memory", 0),
     ("exclusive", EXCLUSIVE),
     ("evacuations", EVACUATIONS),
-    ("local", STORED),
     ("dead-host", OPERATIONS),
     ("quorum", QUORUM),
     ("damage", QUORUM_DAMAGE),

@@ -60,12 +60,10 @@ pub struct Socket {
     pub ended: Option<ConnectionEndCause>,
 }
 
-/// The output of a connection waits for the routes or for the disk.
+/// The output of a connection waits for the routes.
 pub struct OutputHold {
     pub ticket: Ticket,
     pub attempt: u64,
-    /// Only the disk also delays the end of the connection.
-    pub is_for_disk: bool,
 }
 
 /// Sockets, lanes and outgoing messages of one shard.
@@ -140,10 +138,10 @@ impl ShardIo {
         Some(ConnId(at as u32))
     }
 
-    fn hold_output(&mut self, conn: ConnId, is_for_disk: bool) -> Ticket {
+    fn hold_output(&mut self, conn: ConnId) -> Ticket {
         self.last_hold.0 += 1;
         let (ticket, attempt) = (self.last_hold, self.socket(conn).attempt);
-        self.output_holds.push(OutputHold { ticket, attempt, is_for_disk });
+        self.output_holds.push(OutputHold { ticket, attempt });
         ticket
     }
 
@@ -217,14 +215,9 @@ impl ConnectionEffects for ShardEffects<'_> {
 
     fn hold_until_routed(&mut self, conn: ConnId) {
         if let Some(extent) = self.route_sync_scope(RouteSyncScope::Cluster) {
-            let ticket = self.io.hold_output(conn, false);
+            let ticket = self.io.hold_output(conn);
             self.io.to_control.push(ShardNotification::Routes { extent, ticket });
         }
-    }
-
-    fn hold_until_stored(&mut self, conn: ConnId) {
-        let ticket = self.io.hold_output(conn, true);
-        self.await_sessions_stored(ticket);
     }
 
     fn resume(&mut self, conn: ConnId) {
@@ -360,11 +353,6 @@ impl StorageEffects for ShardEffects<'_> {
         self.io.delayed.push((delayed::key(due, stamp), message.to_message()));
         self.io.storing.push(ShardMessage::Stored(ticket));
         true
-    }
-
-    fn await_sessions_stored(&mut self, ticket: Ticket) -> Completion {
-        self.io.storing.push(ShardMessage::Control(ShardInput::RoutesIn(ticket)));
-        Completion::Later
     }
 }
 

@@ -57,7 +57,7 @@ fn a_denied_allowance_fails_the_run() {
 /// The tests below run many more seeds of these kinds, and most of them are in the second tier.
 #[test]
 fn the_first_seed_of_each_kind_passes() {
-    let others = [0, EXCLUSIVE, EVACUATIONS, STORED, OPERATIONS];
+    let others = [0, EXCLUSIVE, EVACUATIONS, OPERATIONS];
     let replicated = [QUORUM, QUORUM_BURSTS, QUORUM_STORIES, QUORUM_ROUTINE, QUORUM_PAIRS, QUORUM_CROWDS, QUORUM_SMALL];
     let kinds = others.into_iter().chain(replicated).chain([QUORUM_BURSTS + WITH_SINK]);
     let all: Vec<Counts> = kinds.flat_map(|first| runs(first, 1, CHAOS)).collect();
@@ -81,12 +81,6 @@ fn an_exclusive_filter_has_one_client_at_a_time_and_is_granted_again_once_it_is_
 fn evicted_clients_find_their_sessions_and_messages_while_nodes_push_them_around() {
     let all = runs(EVACUATIONS, 20, CHAOS);
     assert!(sum(&all, |c| c.pushed) > 500 && sum(&all, |c| c.resumed) > 200);
-}
-
-#[test]
-fn sessions_on_disk_and_their_acknowledged_messages_survive_crashes() {
-    let all = runs(STORED, 30, CHAOS);
-    assert!(sum(&all, |c| c.delivered) > 1_000 && sum(&all, |c| c.resumed) > 100 && sum(&all, |c| c.faults) > 100);
 }
 
 #[test]

@@ -252,7 +252,7 @@ impl Client {
         self.names.as_ref()?.grant.as_deref()
     }
 
-    /// The login and the approval, as the session log and an offer carry them.
+    /// The login and the approval, as an offer carries them.
     pub(crate) fn encode_login(&self) -> Vec<u8> {
         match self.grant() {
             Some(grant) => grant.encode(self.info.approval),

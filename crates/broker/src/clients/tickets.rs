@@ -1,5 +1,5 @@
 //! The tickets of acknowledgements that cannot leave at once. Each wait is a *hold* on the ticket: the write of a retained or delayed
-//! message, a quorum of the Raft log, the session log of a shard. The ticket ends with its last hold, and has the first error of any.
+//! message, a quorum of the Raft log. The ticket ends with its last hold, and has the first error of any.
 //! The session then sends the acknowledgement in the order of the packets [MQTT-4.6.0-2].
 //!
 //! One ticket stands for a message, for a burst, or for all answers of a turn that changed sessions on the local disk.

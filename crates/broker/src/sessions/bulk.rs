@@ -34,20 +34,20 @@ impl Shard {
         self.sessions.outbox.mark_urgent(self.sessions.outbox.groups());
         let end = SessionChange::Terminated(ConnectionEndCause::Stopping.name());
         for slot in slots {
-            if self.clients.get(slot).is_some_and(|client| !client.is_stored()) {
-                self.reporter().report_lost_messages(slot, fx);
+            if self.clients.get(slot).is_none_or(|client| self.sessions.stored.contains(&client.id)) {
+                continue;
             }
-            let Some(client) = self.clients.get(slot) else { continue };
+            self.reporter().report_lost_messages(slot, fx);
+            let client = &self.clients[slot];
             let is_member = !client.groups().is_empty() || !client.group_messages().is_empty();
             let is_leaving = matches!(client.state.transit(), Some(Transit::Leaving(_)));
             match client.state {
-                State::Disconnected(_) if client.is_stored() => self.redispatch_to_peer_members(slot, fx),
                 State::Disconnected(_) if is_member || client.will.is_some() => self.end_session(slot, end, now, fx),
                 State::Disconnected(_) if client.arriving.is_none() => {
                     self.clients.report_session(slot, end, &self.subscriptions, fx)
                 }
                 State::Disconnected(_) => self.clients.return_unsent_qos2(slot, fx),
-                State::InTransit(_) if is_leaving && !client.is_stored() => self.finish_outgoing_handoff(slot, now, fx),
+                State::InTransit(_) if is_leaving => self.finish_outgoing_handoff(slot, now, fx),
                 _ => {}
             }
         }

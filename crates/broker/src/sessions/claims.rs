@@ -30,7 +30,7 @@ impl Directory {
     pub(super) fn announce_owner(&self, slot: u32, settings: &Settings, fx: &mut impl Effects) {
         if settings.registry {
             let (client, mut bytes) = (&self[slot], Vec::with_capacity(64));
-            let (names, is_stored) = (OwnerIdentity::from(client), client.belongs_on_disk());
+            let (names, is_stored) = (OwnerIdentity::from(client), false);
             codec::put(
                 &mut bytes,
                 &AnnouncedOwner { names, is_anonymous_device: names.is_anonymous_device, is_stored },
@@ -101,7 +101,6 @@ impl ShardSessions {
             client.announce_lifetime(fx);
         }
         self.dedup.forget(slot);
-        self.session_log.mark_removed(slot, &clients[slot]);
         clients.remove(slot)
     }
 }

@@ -1,7 +1,5 @@
 //! The place where a session is kept, beside the memory of its shard.
 
-use config::SessionDurability;
-
 use crate::clients::client::Client;
 
 /// The way in which a session is kept now. The setting of its zone only says where the session belongs.
@@ -10,11 +8,6 @@ pub(super) enum Durability {
     /// The session ends with the process, unless it is handed off to another node.
     #[default]
     Memory,
-    /// The session is in the session log on the disk of this node, or has to be written to it.
-    Local {
-        /// True if the session may have changes that are not in the session log yet.
-        has_changed: bool,
-    },
     /// True if the session is stored in the Raft log and attached to this connection: see [`crate::replica`].
     Quorum {
         /// True if the session also needs the QoS 1 and 2 messages directly, as it is moving back into memory.
@@ -32,25 +25,8 @@ impl Client {
         matches!(self.durability.0, Durability::Quorum { .. })
     }
 
-    #[inline(always)]
-    pub(super) fn is_stored(&self) -> bool {
-        matches!(self.durability.0, Durability::Local { .. })
-    }
-
     /// True if this node keeps the session when its connection ends.
     pub(super) fn is_kept_here(&self) -> bool {
         self.expiry > 0 && !self.is_replicated()
-    }
-
-    /// Whether the session belongs on disk.
-    pub(super) fn belongs_on_disk(&self) -> bool {
-        self.is_kept_here() && self.zone.session_durability == SessionDurability::Local
-    }
-
-    /// Makes a session in memory a stored one, if it belongs on disk.
-    pub(super) fn store_if_due(&mut self) {
-        if !self.is_stored() && self.belongs_on_disk() {
-            self.durability.0 = Durability::Local { has_changed: false };
-        }
     }
 }

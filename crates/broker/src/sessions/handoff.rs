@@ -19,6 +19,8 @@
 //! | 3, 6 | waits until step 6 is done | that node has to ask the new one | the session stays here |
 //! | 4, 5 | takes over, as on one node | that node gets the session after step 7 | step 7 without late messages |
 //!
+//! A session that belongs in the Raft log moves there between the steps 4 and 5, while its client waits (`quorum/adopt.rs`).
+//!
 //! `give.rs` has steps 3 and 6. `merge.rs` handles a client that has a session on both nodes, `peers.rs` has the inputs
 //! from other nodes, and `snapshot.rs` serializes and restores a session. `push.rs` begins a handoff without a client.
 
@@ -49,12 +51,10 @@ use mqtt::{Now, Reason};
 use crate::clients::client::{Client, State};
 use crate::clients::mailbox::QueuedMessage;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::routing::subscriptions::Subscriptions;
-use crate::sessions::ShardSessions;
-use crate::sessions::calls::changes::Changed;
 use crate::sessions::claims::claim;
 use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
 use crate::sessions::handoff::registry::ClaimRegistry;
+use crate::sessions::quorum::adopt::fits_adoption_requests;
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep, FetchingSession, LeavingStep, Transit};
 use crate::{Directory, Effects, RouteSyncScope, Shard};
@@ -100,6 +100,7 @@ impl Shard {
             request: self.rng.next_u64(),
             stamp,
             discard: pending.clean_start,
+            may_be_stored: true,
             waiting: None,
             give_up_at: now.plus(FETCH_LIMIT_MS),
             next: None,
@@ -265,22 +266,29 @@ impl Shard {
         let give_up_at = now.plus(SLOW_HANDOFF_MS);
         let arriving = ArrivingSession::new(from, request, ArrivingStep::TakenIn, give_up_at);
         self.clients[slot].arriving = Some(Box::new(arriving));
-        let offered = match self.clients[slot].state.transit_mut() {
-            Some(Transit::Fetching(fetching)) => fetching.offered.take(),
-            _ => None,
+        let (offered, may_be_stored) = match self.clients[slot].state.transit_mut() {
+            Some(Transit::Fetching(fetching)) => (fetching.offered.take(), fetching.may_be_stored),
+            _ => (None, false),
         };
         let inflight = self.restore_session_snapshot(slot, session, now, fx);
+        let (client, outbox) = (&mut self.clients[slot], &self.sessions.outbox);
         if let Some(timers) = offered {
-            self.clients[slot].continue_timers(timers);
+            client.continue_timers(timers);
         }
-        match waiting {
-            Some(waiting) => self.accept_waiting_connection(slot, waiting, Some(inflight), now, fx),
-            None => {
-                if let State::Disconnected(kept) = &mut self.clients[slot].state {
-                    kept.inflight = inflight;
-                }
-                self.sessions.registry.expire_soon_if_superseded(slot, now, &mut self.clients);
+        if let State::Disconnected(kept) = &mut client.state {
+            kept.inflight = inflight;
+        }
+        // A session that is too large for the Raft log is served from memory, so that its client can take the messages.
+        let can_move = outbox.has_raft_log() && (waiting.is_none() || fits_adoption_requests(client));
+        if may_be_stored && can_move && outbox.should_replicate(client) {
+            return self.adopt_on_arrival(slot, waiting, now, fx);
+        }
+        match (waiting, &mut client.state) {
+            (Some(waiting), State::Disconnected(kept)) => {
+                let inflight = std::mem::take(&mut kept.inflight);
+                self.accept_waiting_connection(slot, waiting, Some(inflight), now, fx)
             }
+            _ => self.sessions.registry.expire_soon_if_superseded(slot, now, &mut self.clients),
         }
         self.clients.arm_timer(slot);
         self.after_routes_synced(RouteSyncScope::Handoff, SessionStep::Settle { slot, request }, now, fx);
@@ -337,19 +345,11 @@ impl Directory {
     }
 }
 
-impl ShardSessions {
+impl Client {
     /// The old node replaces the QoS 2 messages of a session in handoff with the unsent ones that the new node has returned.
-    fn restore_unsent_qos2(
-        &mut self,
-        slot: u32,
-        unsent: Vec<QueuedMessage>,
-        clients: &mut Directory,
-        subscriptions: &Subscriptions,
-    ) {
-        self.session_changed(slot, Changed::State, clients, subscriptions);
-        let client = &mut clients[slot];
-        let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
-        client.mailbox.take_qos2();
+    fn restore_unsent_qos2(&mut self, unsent: Vec<QueuedMessage>) {
+        let Some(Transit::Leaving(leaving)) = self.state.transit_mut() else { return };
+        self.mailbox.take_qos2();
         leaving.kept.inflight.mark_qos2_released();
         unsent.into_iter().rev().for_each(|queued| leaving.late.push_front(queued));
         // Keep the session here when the new node has gone, even if that node had already confirmed the handoff.
@@ -370,7 +370,6 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let Some(arriving) = self.clients[slot].arriving.take() else { return };
-        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         let is_merge = arriving.is_merge;
         let late = match (is_merge, arriving.resubscribed) {
             (true, _) => self.select_undelivered(slot, late, fx),
@@ -395,7 +394,7 @@ impl Shard {
         self.reporter().record_drops(Some(slot), barred, crate::DropReason::DeliveryNotAuthorized, fx);
         self.enqueue_all(slot, all.into_iter().map(QueuedMessage::clear_id_if_shared), fx);
         self.send_queued(slot, fx);
-        self.clients.arm_timer(slot);
+        self.clients.schedule_adoption_flush(slot, now);
         if let Some(request) = arriving.next {
             let id = Arc::clone(&self.clients[slot].id);
             self.session_requested(&id, request, now, fx);

@@ -19,7 +19,6 @@ use replica::request::{ConnAddress, ConnectionFacts, SessionProbe};
 use crate::clients::client::{Client, LoginAttributes};
 use crate::clients::ownership::identity_of_login;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::owner_checks::{OwnerCheck, OwnerChecks, OwnerQueryTarget};
 use crate::sessions::resumed_rights::LoginChange;
@@ -171,18 +170,13 @@ impl Shard {
         if check.awaited.is_none() {
             return self.take_client_id(pending, now, fx);
         }
-        let (conn, is_persistent, changes) = (pending.conn, pending.expiry_secs() > 0, self.changes_awaiting_disk());
+        let (conn, is_persistent) = (pending.conn, pending.expiry_secs() > 0);
         fx.resume(conn);
         self.take_client_id(pending, now, fx);
-        // Hold back the output until the session is stored and its routes are known. The driver does that right after
+        // Hold back the output until the routes of the session are known. The driver does that right after
         // `Shard::handle_connect`, which was too early for a connection that waited for an owner check.
-        if self.clients.slot_of_conn(conn).is_some() {
-            if self.changes_awaiting_disk() != changes {
-                fx.hold_until_stored(conn);
-            }
-            if is_persistent {
-                fx.hold_until_routed(conn);
-            }
+        if is_persistent && self.clients.slot_of_conn(conn).is_some() {
+            fx.hold_until_routed(conn);
         }
     }
 
@@ -432,7 +426,6 @@ impl Shard {
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
         let end = HandoffMessage::Ask { discard: true, stamp };
         fx.send_handoff(request.from, &id, &end.encode(&id, self.rng.next_u64()));
-        self.sessions.session_changed(slot, Changed::Header, &mut self.clients, &self.subscriptions);
         self.clients.arm_timer(slot);
     }
 }

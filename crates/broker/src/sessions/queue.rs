@@ -5,7 +5,6 @@ use model::DropReason;
 
 use crate::clients::client::Client;
 use crate::clients::mailbox::{PushOutcome, QueuedMessage};
-use crate::sessions::calls::changes::Changed;
 use crate::{Effects, Shard};
 
 /// Maximum bytes in the mailbox of a clean session, in zones where `max_mqueue_bytes` is meant for queues on disk.
@@ -22,7 +21,6 @@ impl Client {
 impl Shard {
     /// Puts a message into a mailbox.
     pub(super) fn enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
-        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         let client = &mut self.clients[slot];
         if client.is_replicated() && client.zone.mqueue_overflow == OverflowPolicy::Refuse {
             client.mailbox.raise_limit_by_one();

@@ -17,7 +17,7 @@
 
 mod acks;
 mod admission;
-mod adopt;
+pub(super) mod adopt;
 mod attach;
 pub(crate) mod attachment;
 mod batches;

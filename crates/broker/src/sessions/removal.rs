@@ -6,7 +6,7 @@ use mqtt::{Now, QoS, Reason};
 
 use super::queue_view::inflight;
 use crate::clients::client::{Client, State};
-use crate::sessions::{Changed, ShardSessions};
+use crate::sessions::ShardSessions;
 use crate::{Directory, Effects, Shard};
 
 /// Number of removals that a shard remembers.
@@ -24,7 +24,6 @@ impl Shard {
         let Some((id, qos)) = find_inflight(&self.clients[slot], sum) else { return false };
         if let State::Disconnected(kept) = &mut self.clients[slot].state {
             kept.inflight.withdraw(id);
-            self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         } else {
             let kind = if qos == QoS::ExactlyOnce { AckKind::Pubrec } else { AckKind::Puback };
             self.session_acknowledged(slot, Ack::new(kind, id, Reason::Success), &[], now, fx);

@@ -1,10 +1,11 @@
 //! The part of the state of a shard that only `sessions` can open.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use cluster::earlier;
 use model::abandoned::SizeCap;
-use model::{Destination, Drops, Gauges};
+use model::{Destination, Drops};
 use mqtt::Now;
 
 use crate::sessions::allowance::ShortageAllowance;
@@ -13,18 +14,18 @@ use crate::sessions::handoff::held_wills::HeldWills;
 use crate::sessions::handoff::published_wills::PublishedWills;
 use crate::sessions::handoff::pushes::SessionPush;
 use crate::sessions::handoff::registry::ClaimRegistry;
-use crate::sessions::local::session_log::SessionLog;
 use crate::sessions::owner_checks::OwnerChecks;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::relay_state::ShardRelays;
 use crate::sessions::will_rights::checks::WillChecks;
 
-/// The state of `quorum`, `local` and the handoff in one shard, apart from the state of each client.
+/// The state of `quorum` and the handoff in one shard, apart from the state of each client.
 #[derive(Default)]
 pub(crate) struct ShardSessions {
     pub(super) outbox: RaftOutbox,
     pub(super) relays: ShardRelays,
-    pub(super) session_log: SessionLog,
+    /// The client ids of the sessions that a stored session log still has: see [`super::log_migration`].
+    pub(super) stored: BTreeSet<Arc<str>>,
     pub(super) registry: ClaimRegistry,
     pub(super) published_wills: PublishedWills,
     pub(super) dedup: MigrationDedup,
@@ -67,10 +68,8 @@ impl ShardSessions {
         self.outbox.holds.sinks = selection.clone();
     }
 
-    /// The gauges of the session log. All others are 0.
-    pub(crate) fn gauges(&self) -> Gauges {
-        let log = &self.session_log;
-        Gauges { sessions_stored: log.len() as u64, session_log_bytes: log.bytes() as u64, ..Gauges::default() }
+    pub(crate) fn stored_count(&self) -> usize {
+        self.stored.len()
     }
 
     /// Takes the messages that the Raft log had no capacity for since the last call.
@@ -81,7 +80,6 @@ impl ShardSessions {
     /// Frees the memory that is left over from a peak.
     pub(crate) fn shrink(&mut self) {
         self.dedup.shrink();
-        self.session_log.shrink();
         self.outbox.shrink();
     }
 }

@@ -8,12 +8,10 @@ use crate::sessions::transit::SessionRequest;
 /// A [`SessionStep`] that only `sessions` can open.
 pub(crate) struct OpaqueStep(pub(super) SessionStep);
 
-/// The step to take when routes are known, or when the session log is on disk.
+/// The step to take when routes are known.
 pub(super) enum SessionStep {
     /// Tell the old node of a handed-off session that all nodes know the session's new routes.
     Settle { slot: u32, request: u64 },
-    /// Tell the old node of a handed-off session that the handoff is complete, once the session is on the local disk.
-    SettleStored { slot: u32, request: u64 },
     /// Refuse another node's request for a session, once that node knows the newer ownership claim.
     Decline { client: Arc<str>, request: SessionRequest },
     /// Continue to move a session into the Raft log.

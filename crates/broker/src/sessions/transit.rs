@@ -101,6 +101,10 @@ pub(super) struct AdoptingSession {
     pub(super) sure_until: Now,
     /// The direct messages since the flush has begun. The Raft log gets them from their publishers.
     pub(super) late: Option<VecDeque<QueuedMessage>>,
+    /// Set if the Raft log has got the session on its arrival. It has the messages of shared groups, which must not go there twice.
+    pub(super) sent_ahead: Option<Vec<QueuedMessage>>,
+    /// True once all nodes send the messages of the session to the Raft log.
+    pub(super) is_routed: bool,
     /// A new connection that waits for the session. The field `asked` holds another node's waiting request for the session.
     pub(super) waiting: Option<WaitingConn>,
     pub(super) asked: Option<SessionRequest>,
@@ -114,6 +118,8 @@ pub(super) struct FetchingSession {
     pub(super) stamp: Stamp,
     /// True if the other node was asked to discard the session instead of sending it.
     pub(super) discard: bool,
+    /// False if the other node has said that the session is only in its memory.
+    pub(super) may_be_stored: bool,
     /// The connection that waits for the session; `None` if the client has closed the connection.
     pub(super) waiting: Option<WaitingConn>,
     pub(super) give_up_at: Now,
@@ -177,7 +183,7 @@ pub(super) enum LeavingStep {
 pub(super) enum ArrivingStep {
     /// The client already has a session here, and its older session was requested from another node in order to merge both.
     Asked,
-    /// The session is here, and waits for the other nodes or for the disk. Its timer only notifies the old node.
+    /// The session is here, and waits for the other nodes or for the Raft log. Its timer only notifies the old node.
     TakenIn,
     /// The old node was told that all nodes know the new routes of the session.
     Settled,

@@ -25,7 +25,7 @@ use crate::sessions::handoff::held_wills::{HeldWill, HeldWills};
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::published_wills::{PublishedWill, PublishedWills};
 use crate::sessions::handoff::registry::ClaimRegistry;
-use crate::sessions::local::session_log::{SessionHeader, encode_header};
+use crate::sessions::header::{SessionHeader, encode_header};
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::will_copies::has_will_copy_in_log;
 use crate::shard::deliver::MessageOrigin;

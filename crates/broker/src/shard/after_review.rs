@@ -9,7 +9,7 @@ use super::dispatch::{DispatchMetadata, Recipients};
 use crate::clients::client::State;
 use crate::observers::review::{PostponedPacket, UnroutedPublish};
 use crate::routing::targets::{RouteCache, Targets};
-use crate::sessions::{Changed, PublishAnswer};
+use crate::sessions::PublishAnswer;
 use crate::{AllowedPackets, Directory, Effects, PostponedMessage, ReviewResult, Shard};
 
 /// Maximum size of payload plus properties that fits into a packet with any topic.
@@ -108,9 +108,6 @@ impl Shard {
         packet.ack = ack;
         if session.has_pending_acks() {
             fx.hold_back_input(conn, AllowedPackets::Messages);
-        }
-        if qos == QoS::ExactlyOnce {
-            self.sessions.session_changed(slot, Changed::ConfirmedState, &mut self.clients, &self.subscriptions);
         }
         (self.source.is_dup, self.source.qos) = (is_dup, qos);
         let answer = |cause| match cause {

@@ -6,7 +6,6 @@ use mqtt::{Now, Properties, Reason};
 use super::subscribe::should_send_retained;
 use crate::clients::client::State;
 use crate::clients::pending::{ExclusiveSubscribe, PendingAction};
-use crate::sessions::Changed;
 use crate::{AllowedPackets, Effects, Shard, SubscribeDetails, Ticket};
 
 impl Shard {
@@ -94,7 +93,6 @@ impl Shard {
                 (wanted.retain_handling, Properties::from_trusted_bytes(&wanted.properties));
             let request = SubscribeDetails { is_new: added.is_new, retain_handling, properties };
             self.announce_subscription(slot, None, &wanted.filter, wanted.options, request, fx);
-            self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
             answer.is_announced |= added.is_announced;
             if should_send_retained(wanted.retain_handling, added) {
                 self.clients.schedule_retained_replay(slot, &wanted.filter, wanted.options, &self.settings);

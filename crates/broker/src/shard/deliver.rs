@@ -12,7 +12,6 @@ use mqtt::{MessageRef, QoS, gap};
 use crate::clients::client::State;
 use crate::clients::mailbox::QueuedMessage;
 use crate::routing::assignments::Via;
-use crate::sessions::Changed;
 use crate::shard::events::Reporter;
 use crate::{Directory, Effects, EventKind, Shard};
 
@@ -212,7 +211,6 @@ impl Shard {
                 match session.deliver(message, cache, &delivery, epoch, out) {
                     DeliveryOutcome::WindowFull => {}
                     outcome => {
-                        self.sessions.sent_at_once(slot, client, options.qos, fx);
                         if outcome == DeliveryOutcome::Sent {
                             count_sent(&mut self.stats, options.qos);
                             client.info.counts.count_sent(options.qos);
@@ -243,7 +241,6 @@ impl Shard {
     }
 
     pub(crate) fn send_from_mailbox(&mut self, slot: u32, fx: &mut impl Effects) {
-        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         loop {
             let client = &mut self.clients[slot];
             let State::Connected { conn, session } = &mut client.state else { return };
@@ -311,8 +308,8 @@ impl Shard {
             session.deliver_queued(&queued.message, &delivery, epoch, out)
         };
         debug_assert!(outcome != DeliveryOutcome::WindowFull, "the window has capacity");
-        self.sessions.left_mailbox(slot, client, queued, outcome, &self.subscriptions, fx);
         if outcome != DeliveryOutcome::Sent {
+            self.sessions.not_sent(slot, queued, outcome, &self.subscriptions);
             client.mailbox.pass_gap_on(&queued.message);
             return self.reporter().report_not_sent(slot, &queued.message.view(), outcome, fx);
         }

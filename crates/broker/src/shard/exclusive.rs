@@ -7,7 +7,6 @@ use mqtt::Properties;
 
 use crate::clients::pending::{ExclusiveSubscribe, PendingAction, PendingAnswers};
 use crate::routing::subscriptions::Subscriptions;
-use crate::sessions::Changed;
 use crate::{Directory, Effects, Event, Profile, Shard, Ticket};
 
 impl Shard {
@@ -17,7 +16,6 @@ impl Shard {
         let Some((slot, key)) = self.subscriptions.revoke_exclusive(filter, ticket) else { return };
         self.end_subscription(slot, key, Properties::NONE, fx);
         fx.report_event(Event::ExclusiveLost { client: Profile(&self.clients[slot]), filter });
-        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
     }
 }
 

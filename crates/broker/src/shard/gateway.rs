@@ -99,8 +99,6 @@ impl Shard {
     fn set_client_address(&mut self, slot: u32, peer: SocketAddr, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let before = SocketAddr::from(std::mem::replace(&mut client.info.peer, peer.into()));
-        self.sessions.session_changed(slot, Changed::Header, &mut self.clients, &self.subscriptions);
-        let client = &mut self.clients[slot];
         if before.ip() != peer.ip() {
             // ACL rules may depend on the IP address, so the cached verdicts are discarded.
             (client.verdicts, client.acl_cache) = (AllTopicsVerdicts::default(), None);

@@ -11,7 +11,7 @@ use super::send_frames::RemotePicks;
 use crate::clients::mailbox::QueuedMessage;
 use crate::routing::group_backlog::GroupBacklog;
 use crate::routing::subscriptions::Subscriptions;
-use crate::sessions::{Changed, ShardSessions};
+use crate::sessions::ShardSessions;
 use crate::{Directory, Effects, Shard};
 
 impl Shard {
@@ -65,38 +65,17 @@ impl Shard {
     /// connected client keeps its inflight messages, as it is about to acknowledge them.
     pub(crate) fn redispatch_for_left_groups(&mut self, slot: u32, fx: &mut impl Effects) {
         let tags = self.subscriptions.group_tags(slot, &self.clients);
-        self.redispatch_group_messages(slot, |tag| !tags.contains(&tag), |_| true, fx);
-    }
-
-    /// Gives the shared group messages of a session to members on other nodes. Used when the node stops with the session on
-    /// disk.
-    pub(crate) fn redispatch_to_peer_members(&mut self, slot: u32, fx: &mut impl Effects) {
-        let is_heir = |it: &CandidateDestination| it.destination.is_peer() && !it.is_absent && it.count.members > 0;
-        self.redispatch_group_messages(slot, |_| true, is_heir, fx);
-    }
-
-    /// Moves a session's messages to other group members, if `is_given` accepts the group's tag and `is_heir` accepts a
-    /// member.
-    fn redispatch_group_messages(
-        &mut self,
-        slot: u32,
-        is_given: impl Fn(u32) -> bool,
-        is_heir: impl Fn(&CandidateDestination) -> bool,
-        fx: &mut impl Effects,
-    ) {
         let mut of_groups = self.clients[slot].group_messages();
-        of_groups.retain(|queued| is_given(queued.group));
+        of_groups.retain(|queued| !tags.contains(&queued.group));
         let mut firsts: Vec<&QueuedMessage> = of_groups.iter().collect();
         firsts.sort_by_key(|queued| queued.group);
         firsts.dedup_by_key(|queued| queued.group);
-        firsts
-            .retain(|first| self.subscriptions.group_of(first, fx).is_some_and(|g| g.candidates.iter().any(&is_heir)));
+        firsts.retain(|first| self.subscriptions.group_of(first, fx).is_some_and(|g| !g.candidates.is_empty()));
         let tags: Vec<u32> = firsts.iter().map(|queued| queued.group).collect();
         if tags.is_empty() {
             return;
         }
         self.clients[slot].remove_group_messages(&tags);
-        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         for queued in of_groups.iter().filter(|queued| tags.contains(&queued.group)) {
             self.return_message_to_group(queued, fx);
         }

@@ -70,7 +70,6 @@ impl Shard {
         if let Some(events) = events {
             events.report(Profile(&self.clients[slot]), packet.properties, fx);
         }
-        self.sessions.session_changed(slot, Changed::ConfirmedState, &mut self.clients, &self.subscriptions);
         let is_denied = answer.codes.contains(&Reason::NotAuthorized.code());
         let client = &mut self.clients[slot];
         if is_denied && client.zone.acl_deny_action == DenyAction::Disconnect {
@@ -186,7 +185,6 @@ impl Shard {
                 self.clients.schedule_retained_replay(slot, &filter, options, &self.settings);
             }
         }
-        self.sessions.session_changed(slot, Changed::ConfirmedState, &mut self.clients, &self.subscriptions);
         let (serial, codes, wanted) = (self.clients[slot].serial, Vec::new(), Vec::new());
         let mut answer = ExclusiveSubscribe { slot, serial, packet_id: 0, codes, is_announced, wanted };
         let hold = |fx: &mut E| {

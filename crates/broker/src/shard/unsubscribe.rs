@@ -60,7 +60,6 @@ impl Shard {
         let Some(subscribed) = ParsedFilter::parse(text, None) else { return false };
         let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);
         let Some(key) = self.subscriptions.subscription_key(group.as_deref(), &filter) else { return false };
-        self.sessions.session_changed(slot, Changed::ConfirmedState, &mut self.clients, &self.subscriptions);
         self.end_subscription(slot, key, properties, fx)
     }
 

@@ -62,12 +62,8 @@ impl Subscriptions {
         if has_other_order {
             client.mailbox.freeze_order();
         }
-        let has_other_name = before.name != client.zone.name;
-        if has_other_name && before.checks_deliveries() {
+        if before.name != client.zone.name && before.checks_deliveries() {
             sessions.session_changed(slot, Changed::Subject, clients, self);
-        }
-        if has_other_order || has_other_name {
-            sessions.session_changed(slot, Changed::State, clients, self);
         }
         clients.arm_timer(slot);
     }

@@ -177,10 +177,9 @@ settings! {
         wildcard_subscription: bool = flag, ["zone.$name.wildcard_subscription": Boolean else "mqtt.wildcard_subscription" = "true" @ UnlessAnnounced];
         /// Allows shared subscriptions (`$share/…`, `$queue/…`).
         shared_subscription: bool = flag, ["zone.$name.shared_subscription": Boolean else "mqtt.shared_subscription" = "true" @ UnlessAnnounced];
-        /// Where sessions are that outlive their connection: in `memory`; on the disk of their node too (`local`), which has them
-        /// again after a crash; or on the disks of the cluster (`quorum`), so that they survive their node. A message for them is
-        /// acknowledged when it is there.
-        session_durability: SessionDurability = choice_converter([SessionDurability::Memory, SessionDurability::Local, SessionDurability::Quorum]),
+        /// Where sessions are that outlive their connection: in `memory`, or on the disks of the cluster (`quorum`), so that they
+        /// survive their node. A message for them is acknowledged when it is there. `local` is an older word, and means `quorum`.
+        session_durability: SessionDurability = choice_converter([SessionDurability::Memory, SessionDurability::Quorum, SessionDurability::Quorum]),
             ["zone.$name.session_durability": OneOf["memory", "local", "quorum"] else "mqtt.session_durability" = "quorum" @ Restart];
         /// Time that a client waits for a quorum of disks. After that it is refused with 0x97, or its connection ends, so that it tries
         /// again. `auto` is 5 s without a quorum, 30 s for a stalled disk or an election, and as long as one of two nodes needs to go on
@@ -379,8 +378,6 @@ pub enum ReadCheck {
 pub enum SessionDurability {
     /// In memory only.
     Memory,
-    /// In memory and on the disk of the session's node.
-    Local,
     /// On a quorum of the disks of the cluster.
     Quorum,
 }
@@ -540,7 +537,7 @@ pub(crate) fn warnings(values: &Values) -> Vec<String> {
             lines.push(format!("zone.{zone}.tcp_keepalive has no effect: it is neither none nor IDLE,INTERVAL,PROBES such as 240,30,5, from 1,1,1 to 32767,32767,127"));
         }
         let durability = own("session_durability").or(values.text("mqtt.session_durability"));
-        if own("mqueue_overflow") == Some("refuse") && durability.is_some_and(|it| it != "quorum") {
+        if own("mqueue_overflow") == Some("refuse") && durability == Some("memory") {
             lines.push(format!("zone.{zone}.mqueue_overflow = refuse has no effect without session_durability = quorum: a full queue drops its oldest message"));
         }
     }

@@ -156,7 +156,7 @@ fn handoff_failure_reason(peers: &[PeerHandoffStatus]) -> Option<&'static str> {
 /// Logs the sessions that remain on this node. Returns a message for the operator if the handoff has lost sessions.
 pub(super) async fn report_remaining_sessions(node: &impl LifecycleDriver, cause: Option<&str>) -> Option<String> {
     let stored: u64 = node.query_shards(|shard| shard.gauges().sessions_stored).await.iter().sum();
-    if stored > 0 && cause.is_some() {
+    if stored > 0 {
         tracing::warn!(
             sessions = stored,
             cause,
@@ -164,6 +164,7 @@ pub(super) async fn report_remaining_sessions(node: &impl LifecycleDriver, cause
         );
     }
     let sessions: usize = node.query_shards(|shard| shard.directory().sessions_in_memory()).await.iter().sum();
+    let sessions = sessions.saturating_sub(stored as usize);
     match cause {
         _ if sessions == 0 => {}
         None => {

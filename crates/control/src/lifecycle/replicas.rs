@@ -101,11 +101,9 @@ pub async fn leave<T>(node: &impl LifecycleDriver, command: impl Future<Output =
     Some(command.await)
 }
 
-/// True if the node has persistent sessions with `memory` or `local`.
+/// True if the node has persistent sessions in memory.
 async fn has_own_sessions(node: &impl LifecycleDriver) -> bool {
-    node.query_shards(|shard| shard.directory().sessions_in_memory() > 0 || shard.gauges().sessions_stored > 0)
-        .await
-        .contains(&true)
+    node.query_shards(|shard| shard.directory().sessions_in_memory() > 0).await.contains(&true)
 }
 
 /// Keeps the replicas of a node away until it is dropped. A node that is still a member then takes its share again.

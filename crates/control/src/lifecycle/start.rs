@@ -35,7 +35,7 @@ pub enum StartStep {
     /// Waits without a limit until a replicant with discovery has a core (ADR 0126).
     AwaitCore,
     StartRules,
-    /// Gives the sessions of the last run to their shards.
+    /// Migrates the sessions that an earlier release or an import has stored.
     RestoreSessions,
     /// Applies an ACL file that was edited on another node.
     ApplyAcl,

@@ -1,4 +1,4 @@
-//! The part of a [`Grant`] by which the ACL decides, as an offer and the session log carry it (ADR 0116). The order of the fields
+//! The part of a [`Grant`] by which the ACL decides, as an offer and a stored session log carry it (ADR 0116). The order of the fields
 //! and variants is a stored format, also in the types that this file imports.
 
 use consensus::codec;

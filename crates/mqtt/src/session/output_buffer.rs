@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 use std::io::IoSlice;
 
-use crate::packet::kind;
 use crate::{Message, Reason};
 
 /// Minimum size of a payload that is held by reference. Copying a smaller payload is cheaper than writing another slice.
@@ -218,29 +217,6 @@ impl OutputBuffer {
         self.written = 1;
     }
 
-    /// Lets the PINGRESPs overtake the other packets, unless a CONNACK or the rest of a packet has to go first. `write` gets
-    /// them, and returns the number of bytes that it has sent.
-    pub fn send_pingresps_first(&mut self, write: impl FnOnce(&[u8]) -> usize) {
-        if self.written > 0 || self.large.as_ref().is_some_and(|large| large.written > 0) {
-            return;
-        }
-        let all = Vec::from_iter(self.unwritten_slices()).concat();
-        let (mut rest, mut pingresps, mut others) = (&all[..], Vec::new(), Vec::new());
-        while let Ok(Some(frame)) = crate::frame(rest, usize::MAX)
-            && frame.kind != kind::CONNACK
-        {
-            let packet;
-            (packet, rest) = rest.split_at(frame.length);
-            if frame.kind == kind::PINGRESP { pingresps.extend_from_slice(packet) } else { others.push(packet) }
-        }
-        if !pingresps.is_empty() {
-            let sent = write(&pingresps);
-            let begun = sent % 2;
-            (self.small, self.large) = ([&pingresps[sent - begun..], &others.concat()[..], rest].concat(), None);
-            self.advance(begun);
-        }
-    }
-
     /// Lends an empty buffer to the connection, so that a busy connection does not allocate in each event loop iteration.
     pub fn lend_buffer(&mut self, buffer: Vec<u8>) {
         if self.small.capacity() == 0 {
@@ -323,24 +299,6 @@ mod tests {
             }
             assert_eq!(got, expected, "step {step}");
             assert_eq!((out.small.capacity(), out.large.is_none()), (0, true));
-        }
-    }
-
-    #[test]
-    fn a_pingresp_overtakes_only_whole_packets_and_no_connack() {
-        for (first, written, accepted, overtakes) in
-            [(0x40, 0, 2, true), (0x40, 0, 1, true), (0x40, 1, 2, false), (0x20, 0, 2, false)]
-        {
-            let (mut out, all) = (OutputBuffer::default(), [first, 2, 0, 1, 0xd0, 0]);
-            out.append_packet(|bytes| bytes.extend_from_slice(&all));
-            out.advance(written);
-            let mut sent = all[..written].to_vec();
-            out.send_pingresps_first(|bytes| {
-                sent.extend_from_slice(&bytes[..accepted]);
-                accepted
-            });
-            sent.extend(out.take_bytes());
-            assert_eq!(sent, if overtakes { [0xd0, 0, first, 2, 0, 1] } else { all });
         }
     }
 

@@ -2,9 +2,7 @@
 
 use std::ops::DerefMut;
 use std::sync::Arc;
-use std::time::Instant;
 
-use broker::StoredSession;
 use control::lifecycle::{LifecycleDriver, NodeFacts, ServiceState, StopSettings};
 use control::shard_task::{AskShards, ShardTask};
 use control::{CatchUpProgress, PeerHandoffStatus, delayed};
@@ -16,9 +14,8 @@ use crate::control::message::ControlCommand;
 use crate::listeners::{crl, distribution_points};
 use crate::ready::StartupReporter;
 use crate::replica::is_replication_enabled;
-use crate::settings::broker_settings;
-use crate::shard::message::{ShardCommand, ShardMessage, home_shard_index, send_to_all_shards};
-use crate::{downtime, drop_alarms, expiry, reclaim};
+use crate::shard::message::{ShardCommand, ShardMessage, send_to_all_shards};
+use crate::{drop_alarms, expiry, reclaim};
 
 impl Node {
     /// Starts the tasks that remove expired records, and that watch the memory, the dropped messages and the edited ACL file.
@@ -31,40 +28,6 @@ impl Node {
             spawn_local(async move { control::memory::monitor_memory(&*node).await }),
             spawn_local(drop_alarms::run_drop_alarms(drops.clone(), shards.clone(), control.clone())),
         ]
-    }
-
-    /// Gives the sessions of the last run to their shards, and waits until they are in the new session logs.
-    pub async fn restore_sessions(&self, mut sessions: Vec<StoredSession>) {
-        // The wills of these sessions are checked against the ACL.
-        self.apply_acl_file().await;
-        let are_imported = self.shared.session_logs.has_imported_sessions();
-        if are_imported {
-            self.skip_adopted_inflight(&mut sessions).await;
-        }
-        let settings = self.settings();
-        let (count, began) = (sessions.len(), Instant::now());
-        let mut by_shard: Vec<Vec<_>> = self.shards.iter().map(|_| Vec::new()).collect();
-        let unconfirmed = downtime::unconfirmed_downtime_ms(&settings.node.data_dir, &self.shared.clock);
-        let of_broker = broker_settings(&settings);
-        for mut session in sessions {
-            session.discount_offline_time(unconfirmed);
-            let zone = of_broker.zone(session.zone());
-            by_shard[home_shard_index(session.client_id(), self.shards.len())].push((session, zone));
-        }
-        for (shard, sessions) in self.shards.iter().zip(by_shard) {
-            let _ = shard.ask(|reply| ShardCommand::Restore { sessions, reply }).await;
-            // When the barrier is answered, the shard has ended its turn, and so has written the restored sessions.
-            let _ = shard.ask(ShardCommand::Barrier).await;
-        }
-        if are_imported {
-            self.wait_for_adoption().await;
-        }
-        if self.shared.stores_sessions || self.shared.session_logs.has_logs_from_before_restart() {
-            self.shared.session_logs.mark_restore_complete().await;
-        }
-        if count > 0 {
-            tracing::info!(count, time = ?began.elapsed(), "the sessions of the last run are back");
-        }
     }
 
     /// Fetches the certificate revocation lists of the listeners. Returns true if all could be fetched.
@@ -82,10 +45,6 @@ impl Node {
         distribution_points::CACHE.set_capacity(self.settings().revocation.capacity);
         let download = distribution_points::download_when_due;
         tasks.push(spawn_local(self.clone().run_with_settings(|settings| settings.revocation, download)));
-        if shared.stores_sessions {
-            let (node, data_dir) = (self.clone(), self.settings().node.data_dir.clone());
-            tasks.push(spawn_local(async move { downtime::record_last_run(data_dir, &node.shared.clock).await }));
-        }
         listeners.open(shards, ready).await;
         let node = self.clone();
         tasks.extend([

@@ -42,7 +42,6 @@ impl Node {
             all.enabled |= shard.enabled;
             all.replica = all.replica.or(shard.replica);
             all.sessions += shard.sessions;
-            all.log_bytes += shard.log_bytes;
             all.waiting += shard.waiting;
             all.waiting_ms = all.waiting_ms.max(shard.waiting_ms);
             all

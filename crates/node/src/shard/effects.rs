@@ -35,7 +35,7 @@ use super::latency::LatencyMeter;
 use super::message::{BufferPoolPolicy, ShardCommand, ShardHandle, ShardInput, ShardMessage, ShardNotification};
 use super::metering::Metering;
 use super::observers::Observers;
-use super::output::{AwaitedDiskTurn, InputPause, Outputs};
+use super::output::{InputPause, Outputs};
 use super::retaining::RetainedWriteBatch;
 use super::reviews::PendingReviews;
 use crate::shard::traffic::Traffic;
@@ -62,8 +62,6 @@ pub struct ShardEffects {
     pub(super) outs: Outputs,
     /// Connections whose output may have grown.
     pub(super) dirty: Vec<u32>,
-    /// Connections whose output is held back until the session changes of this loop iteration are on disk.
-    pub(super) unstored: Vec<u32>,
     /// Empty buffers for outputs.
     spare_buffers: Vec<Vec<u8>>,
     pub(super) lanes: Lanes,
@@ -111,7 +109,6 @@ impl ShardEffects {
             interest: None,
             outs: Outputs::default(),
             dirty: Vec::new(),
-            unstored: Vec::new(),
             spare_buffers: Vec::new(),
             lanes,
             batches,
@@ -370,14 +367,6 @@ impl ConnectionEffects for ShardEffects {
         }
     }
 
-    fn hold_until_stored(&mut self, conn: ConnId) {
-        if std::mem::replace(&mut self.output(conn).stored_after, AwaitedDiskTurn::THIS_TURN)
-            != AwaitedDiskTurn::THIS_TURN
-        {
-            self.unstored.push(conn.0);
-        }
-    }
-
     fn resume(&mut self, conn: ConnId) {
         let output = self.mark_dirty(conn);
         if output.pause != InputPause::Review {
@@ -392,8 +381,7 @@ impl ConnectionEffects for ShardEffects {
 
     fn is_being_read(&self, conn: ConnId, now: Now) -> bool {
         let output = &self.outs[conn.0 as usize];
-        let is_held = output.stored_after.is_earlier_turn();
-        output.paused_until <= now && output.pause == InputPause::None && !is_held && self.accepts_client_messages()
+        output.paused_until <= now && output.pause == InputPause::None && self.accepts_client_messages()
     }
 }
 
@@ -558,14 +546,6 @@ impl StorageEffects for ShardEffects {
         }
         let then = self.release_ticket_callback(ticket);
         self.shared.delayed.write(message, due, stamp, then)
-    }
-
-    fn await_sessions_stored(&mut self, ticket: Ticket) -> Completion {
-        let sender = self.siblings[usize::from(self.destination.number())].sender.clone();
-        self.shared
-            .session_logs
-            .when_stored(Box::new(move || sender.send(ShardMessage::Control(ShardInput::RoutesIn(ticket)))));
-        Completion::Later
     }
 }
 

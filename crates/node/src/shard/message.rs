@@ -76,13 +76,6 @@ pub enum ShardMessage {
     Control(ShardInput),
     /// Ends one of the waits that delay the acknowledgement with this ticket. See [`broker::Shard::release`].
     Release(Ticket, Reason),
-    /// Asks for [`ShardMessage::Release`] once all session changes caused by earlier frames are on disk.
-    AwaitStoring {
-        from: usize,
-        ticket: Ticket,
-    },
-    /// Reports the number of this shard's session changes, among those that a response waits for, that are now on disk.
-    ChangesStored(u64),
     /// A message for the session replica, which shard 0 drives.
     Replica(ReplicaMessage),
     /// For shard 0: requests of a sibling that are to wait for the next commit round.
@@ -290,6 +283,8 @@ pub enum ShardCommand {
         sessions: Vec<(StoredSession, Arc<Zone>)>,
         reply: Reply<()>,
     },
+    /// See [`broker::Shard::take_migration_progress`].
+    MigrationProgress(Reply<broker::MigrationProgress>),
     /// Disconnects all clients, as a stop does, but keeps the listeners open.
     DisconnectAll,
     /// Ends all clients and sessions.

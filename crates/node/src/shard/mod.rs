@@ -51,7 +51,6 @@ use crate::delayed::DelayedStore;
 use crate::events::NodeEventWatchers;
 use crate::pressure::MemoryGauge;
 use crate::retained::RetainedStore;
-use crate::session_logs::SessionLogs;
 
 pub use message::ShardHandle;
 pub use start::{UnstartedShard, prepare_shard};
@@ -70,10 +69,6 @@ pub struct SharedNodeState {
     pub retained: Arc<RwLock<RetainedStore>>,
     /// Delayed messages of the node.
     pub delayed: Arc<DelayedStore>,
-    /// The logs of the sessions on disk.
-    pub session_logs: SessionLogs,
-    /// True if some zone stores its sessions in the session logs on disk.
-    pub stores_sessions: bool,
     /// True if the Raft log has sessions.
     pub has_replicated_sessions: Arc<AtomicBool>,
     /// True if a Raft log exists.
@@ -118,6 +113,5 @@ impl SharedNodeState {
         self.memory.budget().accepts_offer(bytes)
             && self.service.read().is_serving()
             && !self.is_closed.load(Ordering::Acquire)
-            && !(self.stores_sessions && self.disk.is_stuck())
     }
 }

@@ -39,22 +39,6 @@ impl InputPause {
     }
 }
 
-/// The number of the loop iteration whose session changes must be on disk before an output is sent.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct AwaitedDiskTurn(pub u32);
-
-impl AwaitedDiskTurn {
-    pub const NOTHING: AwaitedDiskTurn = AwaitedDiskTurn(0);
-    /// The output waits for the current loop iteration, in which more packets of the connection may still be handled.
-    pub const THIS_TURN: AwaitedDiskTurn = AwaitedDiskTurn(u32::MAX);
-
-    /// Returns whether the connection waits for the changes of an earlier iteration to reach the disk. It is not read until
-    /// then.
-    pub fn is_earlier_turn(self) -> bool {
-        self != AwaitedDiskTurn::NOTHING && self != AwaitedDiskTurn::THIS_TURN
-    }
-}
-
 /// Output of one connection, and what the shard has decided about the connection.
 #[derive(Default)]
 pub struct ConnectionOutput {
@@ -68,7 +52,6 @@ pub struct ConnectionOutput {
     pub(super) paused_until: Now,
     /// Id of the wait for route propagation that holds back the output; 0 if the output does not wait for routes.
     pub(super) hold: u32,
-    pub(super) stored_after: AwaitedDiskTurn,
     /// Limit on the messages that the client may publish, if there is one.
     pub(super) quota: Option<Box<PublishQuota>>,
 }
@@ -76,7 +59,7 @@ pub struct ConnectionOutput {
 impl ConnectionOutput {
     /// Returns whether the output must not be sent yet. When the wait ends, the output is marked as dirty again.
     pub(super) fn is_held(&self) -> bool {
-        (self.hold > 0 && self.ended.is_none()) || self.stored_after != AwaitedDiskTurn::NOTHING
+        self.hold > 0 && self.ended.is_none()
     }
 
     /// Returns whether this output is equivalent to a new one, so that it can be freed.
@@ -88,7 +71,6 @@ impl ConnectionOutput {
             pause: InputPause::None,
             paused_until,
             hold: 0,
-            stored_after: AwaitedDiskTurn::NOTHING,
             quota: None,
         } = self
         else {
@@ -151,21 +133,20 @@ mod tests {
 
     #[test]
     fn only_outputs_without_any_state_are_freed() {
-        let changes: [fn(&mut ConnectionOutput); 7] = [
+        let changes: [fn(&mut ConnectionOutput); 6] = [
             |output| output.out.append_packet(|bytes| bytes.push(1)),
             |output| output.dirty = true,
             |output| output.ended = Some(ConnectionEndCause::Kicked),
             |output| output.pause = InputPause::Review,
             |output| output.paused_until = Now(11),
             |output| output.hold = 1,
-            |output| output.stored_after = AwaitedDiskTurn(1),
         ];
         let mut outputs = Outputs::default();
         changes.iter().enumerate().for_each(|(at, change)| change(&mut outputs[at]));
-        outputs[7].paused_until = Now(10);
-        outputs[8].ended = Some(ConnectionEndCause::Normal);
-        outputs.shrink(Now(10), |at| at != 8);
-        assert_eq!(outputs.all.len(), 7);
-        assert!((0..9).all(|at| outputs[at].is_idle(Now(10)) == (at >= 7)));
+        outputs[6].paused_until = Now(10);
+        outputs[7].ended = Some(ConnectionEndCause::Normal);
+        outputs.shrink(Now(10), |at| at != 7);
+        assert_eq!(outputs.all.len(), 6);
+        assert!((0..8).all(|at| outputs[at].is_idle(Now(10)) == (at >= 6)));
     }
 }

@@ -42,7 +42,6 @@ mod renewing;
 mod replicating;
 mod reviewing;
 mod shrinking;
-mod storing;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, HashMap, VecDeque};
@@ -80,7 +79,7 @@ use super::frame_batch::FrameBatch;
 use super::handshakes::{self, PendingHandshake};
 use super::lanes::{Lanes, ReceivedFrames};
 use super::message::{ShardHandle, ShardInput, ShardMessage, ShardNotification, TransferredConnection};
-use super::output::{AwaitedDiskTurn, InputPause};
+use super::output::InputPause;
 use super::partial::UnhandledInput;
 use super::pending::{Login, PendingConnection, PendingStep};
 use super::rate_limit::{PublishQuota, RateLimiter};
@@ -92,7 +91,6 @@ use crate::replica::ReplicaHost;
 use acl::BackendAclClient;
 use pending_conns::PendingConns;
 use replicating::{REPLICA_ROUTES, ReplicaThreadState, needs_replica};
-use storing::SessionWriteWaits;
 
 pub(super) const WAKE: Token = Token(usize::MAX);
 const LISTENERS: usize = 1 << 48;
@@ -160,7 +158,6 @@ pub struct Worker {
     /// Clients that have logged in by AUTH packets.
     authenticated: HashMap<u32, EnhancedAuthState>,
     blocked: std::collections::BTreeMap<u32, recording::BufferWaitState>,
-    storing: SessionWriteWaits,
     renewal: SettingsRollout,
     /// On shard 0: the session replica, except while it runs on its own thread.
     host: Option<Box<ReplicaHost>>,
@@ -188,7 +185,6 @@ impl Worker {
         host: Option<Box<ReplicaHost>>,
     ) -> Worker {
         let lanes = Lanes::new(LANES);
-        let storing = SessionWriteWaits::new(shared.stores_sessions);
         let effects = ShardEffects::new(shared.clone(), siblings, Destination::shard(number as u16), lanes);
         let shard = Shard::new(config);
         let ring = shared.tries_io_uring.then(Ring::open).transpose().unwrap_or_else(|error| {
@@ -228,7 +224,6 @@ impl Worker {
             asked_clients: HashMap::new(),
             authenticated: HashMap::new(),
             blocked: Default::default(),
-            storing,
             renewal: Default::default(),
             host,
             lending: ReplicaThreadState::default(),
@@ -301,7 +296,6 @@ impl Worker {
 
     fn needs_sweep(&self) -> bool {
         self.has_deadlines
-            || self.storing.is_waiting()
             || !self.write_blocked.is_empty()
             || !self.stalled.is_empty()
             || self.listeners.iter().any(|(_, l)| l.paused)
@@ -338,7 +332,7 @@ impl Worker {
             self.shard.publish_follow_ups(None, &mut self.effects);
         }
         self.submit_and_run_replica(now);
-        self.store_sessions(now);
+        self.effects.send_frames();
         self.effects
             .notes
             .extend(self.effects.lanes.take_completed_flushes().into_iter().map(ShardNotification::LanesFlushed));
@@ -346,7 +340,6 @@ impl Worker {
         if !self.bulk.links.is_empty() {
             self.resume_paced_publishers(now);
         }
-        self.write_session_log();
         self.effects.latency.end_turn(self.shard.stats().messages_sent);
         let is_quiet = || self.coalescing.has_quiet_crowd(now) && self.shared.coalesces_wakeups.load(Ordering::Relaxed);
         self.effects.send_all(is_quiet, now);
@@ -354,7 +347,6 @@ impl Worker {
         self.effects.interest = None;
         more || self.effects.observers.may_follow_up
             || !self.bulk.outputs.is_empty()
-            || !self.effects.unstored.is_empty()
             || self.has_pending_conns()
             || (self.has_input() && self.effects.accepts_client_messages())
     }

@@ -294,8 +294,11 @@ impl Snapshot {
                 f64::from(u8::from(self.is_disk_failing)),
                 "1 while the disk takes no records, otherwise 0.",
             ),
-            ("sessions.stored", self.gauges.sessions_stored as f64, "Sessions on the disk of the node."),
-            ("sessions.log_bytes", self.gauges.session_log_bytes as f64, "Size of the log of these sessions."),
+            (
+                "sessions.stored",
+                self.gauges.sessions_stored as f64,
+                "Sessions of an earlier release that wait to be replicated.",
+            ),
             ("alarms.active", self.cluster.alarms as f64, "Active alarms."),
             ("uptime_seconds", self.cluster.uptime.as_secs_f64(), "Time since the start of the process."),
         ] {

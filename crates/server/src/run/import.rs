@@ -24,8 +24,8 @@ use super::storage::CLIENT_RECORDS;
 use crate::files::write_error;
 use node::RecordStore;
 use node::delayed::DelayedStore;
+use node::log_migration::SessionLogs;
 use node::retained::RetainedStore;
-use node::session_logs::SessionLogs;
 
 /// A marker file in the data directory while an import is running. It keeps a node from starting with only some of its
 /// users.

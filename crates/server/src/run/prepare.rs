@@ -4,10 +4,9 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use broker::StoredSession;
 use broker::routing::routes::Interest;
 use cluster::NodeName;
-use config::{SessionDurability, Settings};
+use config::Settings;
 use discovery::DiscoveryHandle;
 use discovery::epmd::Registration;
 use platform::disk::DiskThread;
@@ -23,10 +22,10 @@ use super::takeover::TakenMessages;
 use super::{emqx5, first_start, reunion};
 use node::control::{self, Control, ControlHandle, ControlMessage, ControlParts, SavedState};
 use node::listeners::Listeners;
+use node::log_migration::SessionLogs;
 use node::pressure::MemoryGauge;
 use node::ready::StartError;
 use node::replica::{Journal, ReplicaHost};
-use node::session_logs::SessionLogs;
 use node::shard::{self, ShardHandle, SharedNodeState, UnstartedShard};
 
 /// A node whose sockets are bound and whose data is open. Only its disk thread runs so far.
@@ -47,8 +46,7 @@ pub(super) struct PreparedNode {
     pub bell: Arc<Notify>,
     pub discovery: Arc<DiscoveryHandle>,
     pub replica: Box<ReplicaHost>,
-    /// The persistent sessions that were stored before the node was restarted.
-    pub stored_sessions: Vec<StoredSession>,
+    pub session_logs: SessionLogs,
     /// See [`first_start::may_replace_member`].
     pub may_replace_member: bool,
     pub taken_messages: Option<TakenMessages>,
@@ -70,8 +68,7 @@ impl PreparedNode {
         let Storage { clock, store, disk, retained, delayed, access, access_control, .. } = storage;
         let Storage { registrations, alarms, stamps, taken_messages, .. } = storage;
         let old_members = reunion::old_members(settings, &access);
-        let (session_logs, stored_sessions) =
-            SessionLogs::open(&store, disk.disk(), count).map_err(|e| StartError(e.to_string()))?;
+        let session_logs = SessionLogs::open(&store, disk.disk(), count).map_err(|e| StartError(e.to_string()))?;
         let (journal, recovery) = Journal::open(&settings.node.data_dir, count).map_err(StartError)?;
         let (discovery, is_divided) = (Arc::new(DiscoveryHandle::new(&settings.cluster)), journal.is_divided());
         let replica = Box::new(ReplicaHost::new(journal, recovery, settings, discovery.clone()));
@@ -91,8 +88,6 @@ impl PreparedNode {
             interest: interest.reader(),
             retained,
             delayed,
-            session_logs,
-            stores_sessions: stores_sessions(settings),
             has_replicated_sessions: Arc::default(),
             has_raft_log: false.into(),
             is_divided: is_divided.into(),
@@ -120,7 +115,7 @@ impl PreparedNode {
         let parts = ControlParts {
             setup,
             saved,
-            has_stored_sessions: !stored_sessions.is_empty(),
+            has_stored_sessions: session_logs.has_sessions(),
             bus,
             shards: shards.clone(),
             interest,
@@ -150,16 +145,12 @@ impl PreparedNode {
             bell,
             discovery,
             replica,
-            stored_sessions,
+            session_logs,
             may_replace_member,
             taken_messages,
             old_members,
         })
     }
-}
-
-fn stores_sessions(settings: &Settings) -> bool {
-    settings.zones.values().any(|zone| zone.session_durability == SessionDurability::Local)
 }
 
 /// Wakes the loop of the control thread.

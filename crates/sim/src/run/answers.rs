@@ -1,7 +1,7 @@
 //! The devices take the packets of their nodes, and report them to the history and the checks.
 
+use broker::ConnectionEndCause;
 use broker::replica::SessionGroup;
-use broker::{ConnectionEndCause, SessionDurability};
 use mqtt::QoS;
 use rand::RngExt;
 
@@ -218,19 +218,14 @@ impl Run<'_> {
         if self.plan.is_quorum() {
             return;
         }
-        let is_local = self.plan.replication.durability == SessionDurability::Local;
-        for (h, (host, visits)) in self.world.hosts.iter().zip(&mut device.visits).enumerate() {
+        for (host, visits) in self.world.hosts.iter().zip(&mut device.visits) {
             let mut workers = host.process.iter().flat_map(|process| &process.workers);
-            let is_on_disk = is_local && !self.world.admits_clients(h) && visits.since(now);
-            visits
-                .note_if(is_on_disk || workers.any(|it| it.shard.directory().client(&device.client.id).is_some()), now);
+            visits.note_if(workers.any(|it| it.shard.directory().client(&device.client.id).is_some()), now);
         }
         let hosts: Vec<_> = device.hosts_during(now.saturating_sub(AGREE_MS), now).collect();
         let is_out_of_touch = |a: &usize| {
             let own = &troubles[*a];
-            hosts.iter().any(|b| own.apart[*b].is_recent(now))
-                || own.lost.is_recent(now)
-                || (is_local && own.down.is_recent(now) && !self.plan.is_routine)
+            hosts.iter().any(|b| own.apart[*b].is_recent(now)) || own.lost.is_recent(now)
         };
         device.second_session.note_if(hosts.len() > 1 && hosts.iter().any(is_out_of_touch), now);
     }

@@ -67,7 +67,7 @@ impl Run<'_> {
             role,
             session: Default::default(),
             filters: Default::default(),
-            home: self.plan.has_homes.then_some(n % self.plan.hosts),
+            home: None,
             is_steady: role == Role::Subscriber(Audience::Live),
             is_awake: true,
             away_until: 0,

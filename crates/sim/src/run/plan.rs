@@ -75,7 +75,7 @@ pub(super) enum Fault {
 /// Further faults of all layouts but [`Layout::Small`].
 const CLUSTER_FAULTS: [Fault; 3] = [Fault::LoseRack, Fault::KillUpstream, Fault::Leave];
 
-/// The faults of `memory` and `local`, by kind.
+/// The faults of `memory`, by kind.
 const MEMORY_FAULTS: [&[Fault]; 5] = {
     use Fault::*;
     [
@@ -149,8 +149,6 @@ pub(super) struct Plan {
     /// The run has more hosts and stories, all the time for its faults, and a long watch at its end.
     pub is_full_size: bool,
     pub roamers: usize,
-    /// Each client stays with one host.
-    pub has_homes: bool,
     /// The run begins with sessions in memory.
     pub switches: bool,
     pub faults: Vec<Fault>,
@@ -164,9 +162,7 @@ impl Plan {
             return Plan::with_quorum(seed, rng);
         }
         let plan = Plan::with_quorum(QUORUM + seed % FULL_SIZE_EVERY, rng);
-        let (has_evacuations, has_dead_host) = ((EVACUATIONS..STORED).contains(&seed), seed >= OPERATIONS);
-        let is_local = (STORED..OPERATIONS).contains(&seed);
-        let durability = if is_local { SessionDurability::Local } else { SessionDurability::Memory };
+        let (has_evacuations, has_dead_host) = ((EVACUATIONS..OPERATIONS).contains(&seed), seed >= OPERATIONS);
         let faults = match rng.random_range(0..10) {
             0..5 if has_evacuations => MEMORY_FAULTS[0].to_vec(),
             _ if has_evacuations || has_dead_host => Vec::new(),
@@ -176,16 +172,15 @@ impl Plan {
         };
         Plan {
             hosts: plan.hosts.max(2),
-            replication: Replication { durability, autoclean: None, ..plan.replication },
+            replication: Replication { durability: SessionDurability::Memory, autoclean: None, ..plan.replication },
             quorum_wait: None,
             queue_limit: QueueLimit { overflow: OverflowPolicy::DropOldest, ..plan.queue_limit },
             has_bursts: rng.random(),
             is_routine: faults.is_empty() && !has_evacuations && !has_dead_host && rng.random(),
-            uses_exclusive: (EXCLUSIVE..STORED).contains(&seed),
+            uses_exclusive: (EXCLUSIVE..OPERATIONS).contains(&seed),
             has_evacuations,
             has_dead_host,
             roamers: rng.random_range(4..8),
-            has_homes: is_local && rng.random(),
             faults,
             is_focused: false,
             ..plan
@@ -270,7 +265,6 @@ impl Plan {
             has_dead_host: false,
             is_full_size,
             roamers: if is_full_size { 5 } else { 3 },
-            has_homes: false,
             switches: has_stories && seed % 4 == 3,
             faults,
             is_focused,

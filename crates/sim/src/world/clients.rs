@@ -140,20 +140,6 @@ impl World {
         let Some(input) = io.sockets[conn.0 as usize].as_ref().map(|socket| socket.input.clone()) else { return };
         let others =
             process.shard_input(shard, now, |shard, now, fx| shard.handle_waiting_pings(conn, &input, now, fx));
-        let mut pingresps = Vec::new();
-        if process.shard_input(shard, now, |shard, _, _| shard.directory().lets_pings_overtake(conn))
-            && let io = &mut process.workers[shard].io
-            && io.output_holds.iter().any(|hold| hold.attempt == attempt && hold.is_for_disk)
-            && let Some(socket) = io.sockets[conn.0 as usize].as_mut().filter(|it| !it.flow.is_write_blocked)
-        {
-            socket.out.send_pingresps_first(|bytes| {
-                pingresps = bytes.to_vec();
-                bytes.len()
-            });
-        }
-        if !pingresps.is_empty() {
-            self.node_sends(attempt, pingresps, None);
-        }
         self.keep_input(host, shard, conn, &others);
         self.notice_eof(host, shard, conn);
     }
@@ -208,11 +194,7 @@ impl World {
             proof: None,
         });
         process.shard_input(shard, now, |shard, now, fx| {
-            let awaited = shard.changes_awaiting_disk();
             shard.handle_late_connect(conn, &connect, info, arrived_at, now, fx);
-            if shard.changes_awaiting_disk() != awaited {
-                fx.hold_until_stored(conn);
-            }
             if fx.control.has_peers() && connect.session_expiry().map_or(!connect.clean_start, |seconds| seconds > 0) {
                 fx.hold_until_routed(conn);
             }

@@ -121,7 +121,6 @@ impl Handle {
     async fn live(self, settings: StartSettings, shard: usize, mut stop_signal: oneshot::Receiver<()>) {
         let run = async |step| {
             match step {
-                StartStep::RestoreSessions => self.call(World::restore_sessions).await,
                 StartStep::OpenListeners => self.life().is_listening.set(true),
                 StartStep::Announce => self.log("the node serves"),
                 _ => {}

@@ -1,6 +1,5 @@
 //! The inside of a node: timers, the queues between its shards, control and disk, and its data lanes.
 
-use broker::StoredSessions;
 use control::ShardInput;
 use control::replica::{REPLICA_ROUTES, ReplicaMessage};
 
@@ -113,7 +112,6 @@ impl World {
         let mut any = false;
         for shard in 0..shards {
             self.redirect_group_messages(host, shard);
-            self.store_sessions(host, shard);
             let Some(process) = &mut self.hosts[host].process else { return false };
             let is_free = process.busy_until(shard) <= self.now;
             let io = &mut process.workers[shard].io;
@@ -126,13 +124,8 @@ impl World {
             let (mut outputs, mut readable, mut drained) = (Vec::new(), Vec::new(), Vec::new());
             for (conn, slot) in io.sockets.iter_mut().enumerate() {
                 let Some(socket) = slot else { continue };
-                let holds = || io.output_holds.iter().filter(|hold| hold.attempt == socket.attempt);
-                if holds().any(|hold| hold.is_for_disk) {
-                    continue;
-                }
-                if (!socket.out.is_empty() && !socket.flow.is_write_blocked && holds().next().is_none())
-                    || socket.ended.is_some()
-                {
+                let is_held = io.output_holds.iter().any(|hold| hold.attempt == socket.attempt);
+                if (!socket.out.is_empty() && !socket.flow.is_write_blocked && !is_held) || socket.ended.is_some() {
                     let is_slow = socket.out.len() > crate::flow::SLOW_BYTES && socket.ended.is_none();
                     drained.extend(is_slow.then_some(broker::ConnId(conn as u32)));
                     outputs.push((socket.attempt, socket.out.take_bytes(), socket.ended));
@@ -178,29 +171,6 @@ impl World {
         let Some((process, now)) = self.process(host) else { return };
         for (peer, frame) in std::mem::take(&mut process.workers[shard].io.lanes.orphans) {
             process.shard_input(shard, now, |shard, _, fx| shard.redispatch_unacked_frame(peer, &frame, fx));
-        }
-    }
-
-    /// Writes what has changed of a shard's sessions. Answers leave afterwards.
-    fn store_sessions(&mut self, host: usize, shard: usize) {
-        let Host { process: Some(process), disk, .. } = &mut self.hosts[host] else { return };
-        if let Some(entry) = process.workers[shard].shard.take_session_changes() {
-            assert!(disk.sessions.entry(shard).or_default().apply(&entry.bytes), "an entry fits the log");
-        }
-    }
-
-    /// Gives a new process the sessions of the last one.
-    pub(super) fn restore_sessions(&mut self, host: usize) {
-        let Some(offset) = self.life(host).map(|life| life.clock_offset) else { return };
-        let unconfirmed = offset.saturating_sub(std::mem::replace(&mut self.hosts[host].disk.clock_offset, offset));
-        let zones = self.hosts[host].zones.clone();
-        let (zone, sessions) = (self.zone.clone(), std::mem::take(&mut self.hosts[host].disk.sessions));
-        let Some((process, now)) = self.process(host) else { return };
-        for mut session in sessions.into_values().flat_map(StoredSessions::into_sessions) {
-            session.discount_offline_time(unconfirmed);
-            let home = process.home_shard(session.client_id());
-            let zone = zones.get(session.zone()).unwrap_or(&zone).clone();
-            process.shard_input(home, now, |shard, now, fx| shard.restore_session(session, zone, now, fx));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Sessions that a client resumes while an ACL back end decides about subscriptions, and wills that wait for its answer.
 
 use broker::access::{Access, AclFailure, AclSubject, Grant, Operation, Verdict};
-use config::SessionDurability::{Local, Memory, Quorum};
+use config::SessionDurability::{Memory, Quorum};
 use mqtt::Reason;
 
 use crate::harness::{Client, Cluster, Connect, Node, Packet};
@@ -46,7 +46,7 @@ fn tenant(node: &Node, name: &str) -> Connect {
 }
 
 fn with_session_of(owner: fn(&Node) -> Connect, story: impl Fn(&Node)) {
-    for (durability, at) in [(Memory, 0), (Local, 1), (Quorum, 1)] {
+    for (durability, at) in [(Memory, 0), (Memory, 1), (Quorum, 1)] {
         let nodes = Cluster::with(2, |config| {
             (config.zone.session_durability, config.settings.session_owner) = (durability, config::SessionOwner::Any)
         });
@@ -207,7 +207,7 @@ fn a_second_connect_from_another_address_gets_no_denied_message() {
 
 #[test]
 fn a_back_end_judges_an_assigned_subscription_only_for_another_login() {
-    for (durability, user) in [Memory, Local, Quorum].into_iter().flat_map(|it| [(it, "acme"), (it, "bolt")]) {
+    for (durability, user) in [Memory, Quorum].into_iter().flat_map(|it| [(it, "acme"), (it, "bolt")]) {
         let nodes = Cluster::with(2, |config| {
             (config.zone.session_durability, config.settings.session_owner) = (durability, config::SessionOwner::Any)
         });

@@ -3,7 +3,7 @@
 use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use broker::access::{Grant, Verdict};
 use config::ReadCheck;
-use config::SessionDurability::{self, Local, Memory, Quorum};
+use config::SessionDurability::{self, Memory, Quorum};
 
 use crate::harness::{Client, Cluster, Connect, Node, SILENT_MS};
 
@@ -38,7 +38,7 @@ fn tenant(node: &Node, name: &str) -> Connect {
 
 #[test]
 fn waiting_messages_go_only_to_the_tenant_that_may_read_them() {
-    for (durability, at) in [Memory, Local, Quorum].into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
+    for (durability, at) in [Memory, Quorum].into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
         for (next, unsubscribes, count) in
             [("bolt", false, 0), ("bolt", true, 0), ("acme", false, 2), ("acme", true, 1)]
         {
@@ -61,22 +61,20 @@ fn waiting_messages_go_only_to_the_tenant_that_may_read_them() {
 }
 
 #[test]
-fn a_session_without_its_client_follows_the_acl_after_a_move_or_a_restart() {
-    for durability in [Memory, Local] {
-        let nodes = cluster(durability, "old");
-        let superuser = Grant { is_superuser: true, ..Grant::default() };
-        for login in [nodes[0].connect("plain"), nodes[0].connect("super").grant(superuser)] {
-            let mut client = login.expiry(600).open();
-            client.subscribe("old", 1);
-            client.close();
-        }
-        nodes.wait(100);
-        nodes[0].stop();
-        nodes[0].start();
-        nodes.iter().for_each(|node| node.set_rules(&allowing("new")));
-        let left = ["plain", "super"].map(|id| nodes.iter().find_map(|node| node.show(id)).map(|it| it.subscriptions));
-        assert_eq!(left, [Some(0), Some(1)], "{durability:?}");
+fn a_session_without_its_client_follows_the_acl_after_a_move() {
+    let nodes = cluster(Memory, "old");
+    let superuser = Grant { is_superuser: true, ..Grant::default() };
+    for login in [nodes[0].connect("plain"), nodes[0].connect("super").grant(superuser)] {
+        let mut client = login.expiry(600).open();
+        client.subscribe("old", 1);
+        client.close();
     }
+    nodes.wait(100);
+    nodes[0].stop();
+    nodes[0].start();
+    nodes.iter().for_each(|node| node.set_rules(&allowing("new")));
+    let left = ["plain", "super"].map(|id| nodes.iter().find_map(|node| node.show(id)).map(|it| it.subscriptions));
+    assert_eq!(left, [Some(0), Some(1)]);
 }
 
 #[test]
@@ -93,30 +91,24 @@ fn the_raft_log_does_not_publish_a_will_that_new_rules_deny() {
 }
 
 #[test]
-fn a_session_keeps_the_rights_of_its_login_through_a_move_and_a_restart() {
-    for durability in [Memory, Local] {
-        let nodes = cluster(durability, "${client_attrs.t}/#");
-        let rules = Rules(allowing("own").0[2..].into());
-        let mut grant = Grant { certificate: Some(["cn".into(), "dn".into()].into()), ..Grant::default() };
-        grant.acl = Some(broker::access::TokenAcl { rules, expires_at: None, falls_through: true });
-        grant.attributes.insert("t", "acme").unwrap();
-        let mut client = nodes[0].connect("id").grant(grant).expiry(600).open();
-        client.subscribe("acme/a", 1).subscribe("acme/b", 1);
-        client.close();
-        nodes[0].stop();
-        let home = nodes.iter().find(|node| node.show("id").is_some()).unwrap();
-        if durability == Local {
-            home.kill();
-            home.start();
-        }
-        home.set_rules(&allowing("${client_attrs.t}/a"));
-        assert_eq!(home.show("id").unwrap().subscriptions, 1, "{durability:?}");
-    }
+fn a_session_keeps_the_rights_of_its_login_through_a_move() {
+    let nodes = cluster(Memory, "${client_attrs.t}/#");
+    let rules = Rules(allowing("own").0[2..].into());
+    let mut grant = Grant { certificate: Some(["cn".into(), "dn".into()].into()), ..Grant::default() };
+    grant.acl = Some(broker::access::TokenAcl { rules, expires_at: None, falls_through: true });
+    grant.attributes.insert("t", "acme").unwrap();
+    let mut client = nodes[0].connect("id").grant(grant).expiry(600).open();
+    client.subscribe("acme/a", 1).subscribe("acme/b", 1);
+    client.close();
+    nodes[0].stop();
+    let home = nodes.iter().find(|node| node.show("id").is_some()).unwrap();
+    home.set_rules(&allowing("${client_attrs.t}/a"));
+    assert_eq!(home.show("id").unwrap().subscriptions, 1);
 }
 
 #[test]
-fn a_restored_will_is_published_if_an_attribute_allows_it() {
-    let nodes = cluster(Local, "${client_attrs.t}/#");
+fn the_will_of_a_killed_node_is_published_if_an_attribute_allows_it() {
+    let nodes = cluster(Quorum, "${client_attrs.t}/#");
     let mut boss = nodes[1].connect("watcher").user("boss").open();
     boss.subscribe("#", 1);
     let _client = tenant(&nodes[0], "acme").will("acme/will", "gone").open();
@@ -128,7 +120,7 @@ fn a_restored_will_is_published_if_an_attribute_allows_it() {
 /// Plays a story in each mode. An absent tenant has subscribed `own`. An operator has assigned `a/#` and `$share/g/job` while it
 /// was connected, and `b` afterwards.
 fn with_assignments(story: impl Fn(&Cluster, SessionDurability, ReadCheck)) {
-    for durability in [Memory, Local, Quorum] {
+    for durability in [Memory, Quorum] {
         for check in [ReadCheck::Subscribe, ReadCheck::Delivery, ReadCheck::Both] {
             println!("{durability:?} {check:?}");
             let nodes = Cluster::with(3, |config| {

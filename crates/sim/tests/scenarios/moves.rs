@@ -1,4 +1,4 @@
-//! Sessions in `memory` and `local` that move between nodes, or return from a disk.
+//! Sessions in memory that move between nodes.
 
 use mqtt::Reason;
 
@@ -60,48 +60,74 @@ fn a_merge_after_a_move_does_not_repeat_a_message_that_reached_the_old_node_late
     assert_eq!(client.texts(2), ["1", "2"]);
 }
 
-fn local(count: usize) -> Cluster {
-    Cluster::with(count, |config| config.zone.session_durability = broker::SessionDurability::Local)
+/// Node 0 replicates its sessions, and the others keep theirs in memory. Node 1 has the absent `device`.
+fn mixed() -> Cluster {
+    let nodes = Cluster::with(3, Config::in_memory);
+    nodes[0].stop();
+    nodes[0].configure(|config| config.zone.session_durability = broker::SessionDurability::Quorum);
+    nodes[0].start();
+    nodes.is_healthy();
+    absent(&nodes[1], "device", "t", 2);
+    nodes
 }
 
 #[test]
-fn the_old_node_keeps_a_local_session_while_the_new_disk_hangs() {
-    for recovers in [false, true] {
-        let nodes = local(2);
-        absent(&nodes[1], "device", "t", 1);
-        publish(&nodes[1], 1..=1);
-        nodes[0].hold_syncs();
+fn the_old_node_keeps_a_session_that_the_raft_log_of_the_new_one_cannot_take() {
+    let nodes = mixed();
+    publish(&nodes[1], 1..=1);
+    nodes.iter().for_each(|node| node.hold_syncs());
+    drop(nodes[0].connect("device").expiry(600).send());
+    nodes.wait(70_000);
+    nodes[0].kill();
+    nodes[1..].iter().for_each(|node| node.release_syncs());
+    nodes.wait(SILENT_MS);
+    assert_eq!(resumed(&nodes[1], "device").texts(1), ["1"]);
+}
+
+#[test]
+fn a_session_that_arrives_is_replicated_before_its_client_gets_it_and_has_each_message_once() {
+    for publisher in 0..3 {
+        let nodes = mixed();
+        let (mut publisher, mut last) = (nodes[publisher].client("publisher"), 0);
+        let mut publish = |count| {
+            for _ in 0..count {
+                last += 1;
+                publisher.publish("t", &last.to_string(), 2);
+                nodes.wait(2);
+            }
+        };
+        publish(5);
+        let mut first = resumed(&nodes[1], "device");
+        first.acknowledge_by_hand();
+        assert_eq!(first.message().text, "1");
+        drop(first);
         drop(nodes[0].connect("device").expiry(600).send());
-        nodes.wait(70_000);
-        assert_eq!(nodes[1].connect("device").expiry(600).answer(), mqtt::Reason::ServerUnavailable);
-        publish(&nodes[1], 2..=2);
-        if recovers {
-            nodes[0].release_syncs()
-        } else {
-            nodes[0].kill()
-        }
-        nodes.wait(3_000);
-        assert_eq!(resumed(&nodes[1], "device").texts(2), ["1", "2"]);
+        publish(200);
+        assert_eq!(nodes[0].replica().sessions, 1);
+        nodes[1].kill();
+        let mut client = resumed(&nodes[0], "device");
+        assert_eq!(client.texts(last), Vec::from_iter((1..=last).map(|number| number.to_string())));
+        assert_eq!(client.message_within(1_000), None);
     }
 }
 
 #[test]
-fn both_nodes_store_the_messages_that_come_while_a_local_session_moves() {
-    for survivor in [0, 1] {
-        let nodes = local(3);
-        absent(&nodes[1], "device", "t", 1);
-        // The move waits for the answer of this node.
-        nodes[2].freeze();
-        let _client = nodes[0].connect("device").expiry(600).send();
-        publish(&nodes[survivor], 1..=2);
-        [survivor, 1 - survivor, 2].iter().for_each(|n| nodes[*n].kill());
-        assert_eq!(resumed(nodes[survivor].start(), "device").texts(2), ["1", "2"]);
+fn a_kill_of_the_new_node_at_any_moment_of_an_arrival_loses_no_message() {
+    for moment in (0..400).step_by(20) {
+        let nodes = mixed();
+        publish(&nodes[1], 1..=3);
+        let mut client = nodes[0].connect("device").expiry(600).send();
+        client.acknowledge_by_hand();
+        nodes.wait(moment);
+        nodes[0].kill();
+        nodes.wait(2 * SILENT_MS);
+        assert_eq!(resumed(&nodes[2], "device").texts(3), ["1", "2", "3"], "after {moment} ms");
     }
 }
 
 #[test]
 fn a_session_that_moves_in_is_not_evicted_as_growth() {
-    let nodes = local(2);
+    let nodes = Cluster::with(2, Config::in_memory);
     absent(&nodes[1], "device", "t", 1);
     nodes[1].client("publisher").publish("t", &"x".repeat(400_000), 1);
     nodes[0].use_memory(3_800_000, 4_000_000);
@@ -136,23 +162,31 @@ fn a_stranger_reaches_no_session_by_way_of_a_node_that_is_cut_off_from_it() {
 }
 
 #[test]
-fn a_wrong_clock_expires_no_local_session() {
-    // With two nodes, the session moves to the node with the wrong clock.
-    for count in [1, 2] {
-        let nodes = local(count);
-        absent(&nodes[count - 1], "device", "t", 1);
-        nodes[0].set_clock_ahead(3_600_000);
-        nodes.wait(60_000);
-        nodes[1..].iter().for_each(|node| node.stop());
-        for _ in 0..2 {
-            nodes[0].stop();
-            nodes[0].start();
-            nodes.wait(250_000);
-            assert!(nodes[0].show("device").is_some(), "the session lasts");
-        }
-        nodes.wait(41_000);
-        assert!(nodes[0].show("device").is_none(), "the session ends at its time");
-    }
+fn a_wrong_clock_expires_no_session_that_moves_to_its_node() {
+    let nodes = Cluster::with(2, Config::in_memory);
+    absent(&nodes[1], "device", "t", 1);
+    nodes[0].set_clock_ahead(3_600_000);
+    nodes.wait(60_000);
+    nodes[1].stop();
+    nodes.wait(500_000);
+    assert!(nodes[0].show("device").is_some(), "the session lasts");
+    nodes.wait(41_000);
+    assert!(nodes[0].show("device").is_none(), "the session ends at its time");
+}
+
+#[test]
+fn an_adopted_session_keeps_the_rest_of_its_expiry_and_of_its_will_delay() {
+    let nodes = Cluster::with(1, Config::in_memory);
+    drop(nodes[0].connect("device").expiry(600).will("wills", "gone").will_delay(400).open());
+    nodes.wait(300_000);
+    nodes.until("the session is replicated", || nodes[0].adopt_all() == 0);
+    let mut watcher = nodes[0].connect("watcher").keep_alive(0).open();
+    watcher.subscribe("wills", 1);
+    assert_eq!(watcher.message_within(80_000), None);
+    assert_eq!(watcher.message_within(25_000).map(|will| will.text), Some("gone".into()));
+    assert!(nodes[0].show("device").is_some(), "the session lasts");
+    nodes.wait(205_000);
+    assert!(nodes[0].show("device").is_none(), "the session ends at its time");
 }
 
 #[test]

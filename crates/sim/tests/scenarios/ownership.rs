@@ -8,8 +8,7 @@ use mqtt::Reason;
 use crate::harness::{Client, Cluster, Connect, Node, Packet, SILENT_MS};
 
 const REFUSED: Reason = Reason::ClientIdNotValid;
-const DURABILITIES: [SessionDurability; 3] =
-    [SessionDurability::Memory, SessionDurability::Local, SessionDurability::Quorum];
+const DURABILITIES: [SessionDurability; 2] = [SessionDurability::Memory, SessionDurability::Quorum];
 
 fn cluster(count: usize, durability: SessionDurability, owner: SessionOwner) -> Cluster {
     Cluster::with(count, |config| {
@@ -98,17 +97,15 @@ fn a_device_replaces_and_resumes_its_own_session_and_any_client_of_mqtt_may_take
 
 #[test]
 fn a_session_keeps_its_owner_through_a_restart_and_the_loss_of_its_node() {
-    for durability in [SessionDurability::Local, SessionDurability::Quorum] {
-        let nodes = cluster(3, durability, SessionOwner::Username);
-        leave_session(&nodes, owner(&nodes[2]), "t");
-        nodes[2].kill();
-        nodes.wait(2 * SILENT_MS);
-        assert_eq!(nodes[0].connect("id").gateway(Kind::Lwm2m).answer(), REFUSED);
-        nodes[2].start();
-        nodes.wait(90_000);
-        refuses_unverified(&nodes, SessionOwner::Username);
-        finds_its_message(owner(&nodes[1]));
-    }
+    let nodes = cluster(3, SessionDurability::Quorum, SessionOwner::Username);
+    leave_session(&nodes, owner(&nodes[2]), "t");
+    nodes[2].kill();
+    nodes.wait(2 * SILENT_MS);
+    assert_eq!(nodes[0].connect("id").gateway(Kind::Lwm2m).answer(), REFUSED);
+    nodes[2].start();
+    nodes.wait(90_000);
+    refuses_unverified(&nodes, SessionOwner::Username);
+    finds_its_message(owner(&nodes[1]));
 }
 
 #[test]
@@ -239,31 +236,23 @@ fn a_known_user_takes_its_id_from_a_device_without_credentials_and_from_no_other
 
 #[test]
 fn only_the_owner_gets_the_client_id_of_a_session_on_an_unreachable_node() {
-    for durability in [SessionDurability::Memory, SessionDurability::Local] {
-        let nodes = cluster(3, durability, SessionOwner::Username);
-        leave_session(&nodes, owner(&nodes[2]), "t");
-        nodes[2].connect("ended").user("shop").expiry(1).open().close();
-        nodes.wait(2_000);
-        nodes.cut(&[2]);
-        refuses_unverified(&nodes, SessionOwner::Username);
-        nodes[0].connect("ended").user("other").open();
-        let mut client = owner(&nodes[1]).open();
-        nodes.heal();
-        assert_eq!(client.message().text, "kept");
-    }
+    let nodes = cluster(3, SessionDurability::Memory, SessionOwner::Username);
+    leave_session(&nodes, owner(&nodes[2]), "t");
+    nodes[2].connect("ended").user("shop").expiry(1).open().close();
+    nodes.wait(2_000);
+    nodes.cut(&[2]);
+    refuses_unverified(&nodes, SessionOwner::Username);
+    nodes[0].connect("ended").user("other").open();
+    let mut client = owner(&nodes[1]).open();
+    nodes.heal();
+    assert_eq!(client.message().text, "kept");
 }
 
 #[test]
 fn a_client_id_is_free_once_its_session_has_ended_with_its_node() {
-    for durability in [SessionDurability::Memory, SessionDurability::Local] {
-        let nodes = cluster(3, durability, SessionOwner::Username);
-        leave_session(&nodes, owner(&nodes[2]), "t");
-        nodes[2].kill();
-        nodes.wait(2 * SILENT_MS);
-        if durability == SessionDurability::Local {
-            nodes[2].force_out();
-            nodes.wait(1_000);
-        }
-        nodes[0].connect("id").user("other").open();
-    }
+    let nodes = cluster(3, SessionDurability::Memory, SessionOwner::Username);
+    leave_session(&nodes, owner(&nodes[2]), "t");
+    nodes[2].kill();
+    nodes.wait(2 * SILENT_MS);
+    nodes[0].connect("id").user("other").open();
 }

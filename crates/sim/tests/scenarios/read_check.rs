@@ -3,7 +3,7 @@
 use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use broker::access::{Grant, TokenAcl, Verdict};
 use config::OverflowPolicy::{DropOldest, Refuse};
-use config::SessionDurability::{self, Local, Memory, Quorum};
+use config::SessionDurability::{self, Memory, Quorum};
 use config::{ReadCheck, SharedStrategy};
 use mqtt::packet::AckKind;
 use mqtt::{Property, Reason};
@@ -11,7 +11,7 @@ use mqtt::{Property, Reason};
 use crate::harness::{Client, Cluster, Config, Node, Packet};
 
 /// Each way to keep a session, with its number of session groups. Four nodes are guests of some of twelve groups.
-const MODES: [(SessionDurability, usize); 4] = [(Memory, 1), (Local, 1), (Quorum, 1), (Quorum, 12)];
+const MODES: [(SessionDurability, usize); 3] = [(Memory, 1), (Quorum, 1), (Quorum, 12)];
 
 fn rule(verdict: Verdict, clients: ClientMatcher, operations: Operations, topic: &str) -> Rule {
     Rule { verdict, clients, operations, conditions: Conditions::default(), topics: vec![Topics::parse(topic)] }

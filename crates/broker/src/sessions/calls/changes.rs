@@ -1,4 +1,4 @@
-//! Calls for changes of a session. Its durability decides where a change is written, and whether an answer waits for that.
+//! Calls for changes of a session. Those of a replicated session go to the Raft log, and their answers wait for it.
 
 use model::Settings;
 use model::access::SessionRights;
@@ -16,12 +16,6 @@ use crate::{Directory, Effects, Shard};
 /// The part of a session that has changed.
 #[derive(Clone, Copy)]
 pub(crate) enum Changed {
-    /// Its messages, subscriptions or times.
-    State,
-    /// Like `State`, and the next answer to the client confirms the change.
-    ConfirmedState,
-    /// The address or the claim of its client.
-    Header,
     /// The subscription with this key is about to end.
     Unsubscribing(u64),
     /// An operator has assigned the subscription with this key.
@@ -88,7 +82,7 @@ impl Shard {
 }
 
 impl ShardSessions {
-    /// Records a change in the session log or in the Raft log. A session in memory needs no record.
+    /// Records a change in the Raft log. A session in memory needs no record.
     #[inline(always)]
     pub(crate) fn session_changed(
         &mut self,
@@ -97,14 +91,8 @@ impl ShardSessions {
         clients: &mut Directory,
         subscriptions: &Subscriptions,
     ) {
-        let (client, ShardSessions { outbox, session_log, .. }) = (&mut clients[slot], &mut *self);
+        let (client, outbox) = (&mut clients[slot], &mut self.outbox);
         match changed {
-            Changed::State => session_log.mark_changed(slot, client, false),
-            Changed::ConfirmedState => session_log.mark_changed(slot, client, true),
-            Changed::Header => {
-                session_log.invalidate_header(slot);
-                session_log.mark_changed(slot, client, false);
-            }
             Changed::Unsubscribing(key) => {
                 if client.is_replicated()
                     && let Some(ended) = client.subscription(key)
@@ -122,23 +110,18 @@ impl ShardSessions {
                     };
                     outbox.push_session_change(slot, update);
                 }
-                session_log.mark_changed(slot, client, false);
             }
             Changed::Permission => {
                 if let Some(own) = outbox.attachment_mut(slot) {
                     (own.rights, own.checked_until) = (SessionRights::Reduced, u64::MAX);
                 }
-                session_log.mark_changed(slot, client, false);
             }
             Changed::Subject => {
                 if let Some((group, handle)) = outbox.attachment_mut(slot).map(|own| (own.group, own.handle)) {
                     outbox.push_extension(group, &Extension::ForgetReader(handle));
                 }
             }
-            Changed::WillVerdict => {
-                outbox.renew_will_copy(slot, client);
-                session_log.mark_changed(slot, client, false);
-            }
+            Changed::WillVerdict => outbox.renew_will_copy(slot, client),
             // The Raft log would otherwise learn the expiry only with the end of the connection, which a crash does not report.
             Changed::Expiry(expiry) => {
                 if let Some((group, attached_in)) =
@@ -163,7 +146,6 @@ impl ShardSessions {
     ) {
         let client = &mut clients[slot];
         let before = std::mem::replace(&mut client.expiry, secs);
-        client.store_if_due();
         self.outbox.has_unadopted |= self.outbox.should_replicate(client) && !client.is_replicated();
         if (before > 0) != (secs > 0) && !client.is_replicated() {
             subscriptions.set_persistent(client, secs > 0, fx);
@@ -174,7 +156,6 @@ impl ShardSessions {
         if before.max(secs) > 0 && !client.is_replicated() {
             clients.announce_owner(slot, settings, fx);
         }
-        self.session_changed(slot, Changed::State, clients, subscriptions);
     }
 
     /// Applies the zone's expiry to a persistent session, unless its client has set its own. Expiry counts from the

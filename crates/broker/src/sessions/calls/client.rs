@@ -55,7 +55,7 @@ impl Client {
     /// Adds the session to a shared group. Returns true if the member is new.
     pub(crate) fn join_group(&self, group: &mut Group, member: Target) -> bool {
         match self.durability.0 {
-            Durability::Memory | Durability::Local { .. } => group.insert(member, self.is_connected()),
+            Durability::Memory => group.insert(member, self.is_connected()),
             Durability::Quorum { .. } => group.insert_replicated(member.session()),
         }
     }

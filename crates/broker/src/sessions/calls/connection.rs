@@ -12,7 +12,6 @@ use replica::request::DeclaredRequest;
 
 use crate::clients::client::{Client, DisconnectedSession, State};
 use crate::sessions::ShardSessions;
-use crate::sessions::calls::changes::Changed;
 use crate::sessions::calls::tracing::trace_ended_session;
 use crate::sessions::claims::claim;
 use crate::sessions::quorum::attachment::Attachment;
@@ -38,12 +37,6 @@ impl Shard {
             self.sessions.registry.report_client_move(slot, &self.clients, &self.subscriptions, &self.settings, fx);
         }
         let client = &mut self.clients[slot];
-        // The previous connection may have ended while its QoS exchanges were still waiting for the disk.
-        if let State::Connected { session, .. } = &client.state
-            && session.inflight_count() + session.awaiting_rel_count() > 0
-        {
-            self.sessions.session_log.store_before_output(slot, client, fx);
-        }
         self.sessions.outbox.schedule_will_copy(slot, client);
         self.sessions.eviction_order = Vec::new();
         if self.sessions.held_wills.len() > 0 {
@@ -100,7 +93,6 @@ impl Shard {
             }
             self.redispatch_for_left_groups(slot, fx);
         }
-        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         self.expire_disconnected(slot, end, now, fx);
         self.clients.arm_timer(slot);
         if let Some((copy, end)) = kept_copy {

@@ -79,17 +79,6 @@ impl ShardSessions {
         self.outbox.must_delay_qos0(slot, mailbox, message)
     }
 
-    /// A message has gone to the connection without passing through the mailbox.
-    #[inline(always)]
-    pub(crate) fn sent_at_once(&mut self, slot: u32, client: &mut Client, qos: u8, fx: &mut impl Effects) {
-        if client.is_stored() && qos > 0 {
-            self.session_log.mark_changed(slot, client, true);
-            if qos == 2 {
-                self.session_log.store_before_output(slot, client, fx);
-            }
-        }
-    }
-
     /// Prepares the sending of a queued message. In a replicated session, its queue position decides its packet identifier.
     #[inline(always)]
     pub(crate) fn choose_packet_id(&mut self, slot: u32, client: &mut Client, queued: &QueuedMessage) {
@@ -103,26 +92,20 @@ impl ShardSessions {
         }
     }
 
-    /// A queued message has been sent or dropped.
-    #[inline(always)]
-    pub(crate) fn left_mailbox(
+    /// A queued message has been dropped in the attempt to send it.
+    #[cold]
+    pub(crate) fn not_sent(
         &mut self,
         slot: u32,
-        client: &mut Client,
         queued: &QueuedMessage,
         outcome: DeliveryOutcome,
-        subscriptions: &Subscriptions,
-        fx: &mut impl Effects,
+        all: &Subscriptions,
     ) {
-        if outcome != DeliveryOutcome::Sent {
-            if queued.group != 0 && subscriptions.streams.catalog.has_queues() {
-                let cause = if outcome == DeliveryOutcome::Expired { Failure::Expired } else { Failure::TooLarge };
-                self.outbox.reject_job(slot, packet_id(queued.publication.0), cause);
-            }
-            self.outbox.report_drop_to_raft_log(slot, queued);
-        } else if client.is_stored() && queued.options().qos == 2 {
-            self.session_log.store_before_output(slot, client, fx);
+        if queued.group != 0 && all.streams.catalog.has_queues() {
+            let cause = if outcome == DeliveryOutcome::Expired { Failure::Expired } else { Failure::TooLarge };
+            self.outbox.reject_job(slot, packet_id(queued.publication.0), cause);
         }
+        self.outbox.report_drop_to_raft_log(slot, queued);
     }
 
     /// A queued message has been dropped without an attempt to send it.
@@ -208,11 +191,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let client = &mut self.clients[slot];
-        if queued.options().qos > 0 {
-            if is_ordered && client.arriving.is_none() && client.is_here() {
-                client.mailbox.record_will(&queued);
-            }
-            self.sessions.session_log.mark_changed(slot, client, true);
+        if is_ordered && queued.options().qos > 0 && client.arriving.is_none() && client.is_here() {
+            client.mailbox.record_will(&queued);
         }
         let queue = match (client.state.transit_mut(), &mut client.arriving) {
             (Some(Transit::Leaving(leaving)), _) => &mut leaving.late,
@@ -237,7 +217,6 @@ impl Shard {
         if queue.len() > client.zone.max_mqueue_len.map_or(MOVING_MAX, |max| max.max(MOVING_MAX)) {
             let Some(oldest) = queue.pop_front() else { return };
             client.mailbox.count_dropped();
-            self.sessions.session_log.mark_changed(slot, client, false);
             self.reporter().record_drop(Some(slot), &oldest.message.view(), DropReason::QueueFull, fx);
         }
     }

@@ -1,7 +1,7 @@
 //! Calls for packets that a replicated session handles in its own way.
 
 use mqtt::Now;
-use mqtt::packet::{Ack, AckKind};
+use mqtt::packet::Ack;
 
 use crate::sessions::ShardSessions;
 use crate::shard::received_acks::receive_acks;
@@ -22,11 +22,7 @@ impl Shard {
         if client.is_replicated() {
             return self.log_acks(slot, &ack, rest, now, fx);
         }
-        let kind = ack.kind;
         let (used, has_waiting) = receive_acks(client, ack, rest, &mut self.stats, now, fx);
-        // PUBREC and PUBREL must reach the disk first: a received QoS 2 message must not be resent, nor a new one be taken for
-        // a duplicate.
-        self.sessions.session_log.mark_changed(slot, client, matches!(kind, AckKind::Pubrec | AckKind::Pubrel));
         if has_waiting {
             self.send_queued(slot, fx);
         }

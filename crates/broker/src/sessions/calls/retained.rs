@@ -19,7 +19,7 @@ impl ShardSessions {
             SessionDurability::Quorum if fx.needs_receipts() && self.outbox.has_raft_log() => {
                 RetainedWait::Receipt(zone.session_quorum_wait)
             }
-            _ => RetainedWait::Sync,
+            SessionDurability::Quorum => RetainedWait::Sync,
         }
     }
 

@@ -6,7 +6,6 @@ use mqtt::{Now, Reason};
 use replica::request::SessionUpdate;
 
 use crate::clients::client::State;
-use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::transit::{ArrivingStep, LeavingStep, Transit};
 use crate::{Effects, ReviewResult, Shard};
@@ -36,7 +35,6 @@ impl Shard {
 
     /// Runs all timers of a client that are due.
     pub(crate) fn expire_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         let client = &mut self.clients[slot];
         match client.arriving.as_mut().filter(|a| a.give_up_at <= now) {
             Some(arriving) if arriving.step == ArrivingStep::TakenIn => {

@@ -24,8 +24,6 @@ impl Shard {
             let will = self.will_for_log(slot, now, fx);
             self.sessions.outbox.push_session_change(slot, SessionUpdate::Will(will));
         }
-        self.sessions.session_log.invalidate_header(slot);
-        self.sessions.session_changed(slot, Changed::ConfirmedState, &mut self.clients, &self.subscriptions);
     }
 
     /// The ACL has changed: sends or removes the copy of a will whose permission is different now.

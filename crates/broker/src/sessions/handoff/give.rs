@@ -9,7 +9,6 @@ use mqtt::{Now, Reason};
 
 use crate::clients::client::State;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::sessions::calls::changes::Changed;
 use crate::sessions::claims::claim;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::registry::{AbsenceReason, claim_for_pushed_session};
@@ -208,7 +207,6 @@ impl Shard {
         let left = leaving.kept.left_of(client.expiry, fx.steady_epoch());
         leaving.kept.ends_at = (client.expiry != NEVER).then(|| now.plus(left));
         client.state = State::Disconnected(Box::new(std::mem::take(&mut leaving.kept)));
-        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         if let Some(absence) = absence.filter(|_| !had_no_client) {
             self.mark_qos2_in_doubt(slot, absence, fx);
         }

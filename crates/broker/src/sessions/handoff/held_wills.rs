@@ -26,7 +26,7 @@ pub(crate) struct HeldWill {
     /// Timestamp of the ownership claim of the connection that has ended.
     pub(crate) stamp: Stamp,
     pub(crate) due_at: Now,
-    /// The will and its client, as an encoded [`crate::sessions::local::session_log::SessionHeader`].
+    /// The will and its client, as an encoded [`crate::sessions::header::SessionHeader`].
     pub(crate) header: Box<[u8]>,
 }
 

@@ -21,7 +21,6 @@ use mqtt::{Now, QoS, topic};
 use crate::clients::client::{State, unacknowledged_messages};
 use crate::clients::mailbox::QueuedMessage;
 use crate::routing::subscriptions::Subscriptions;
-use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::dedup::MigrationDedup;
 use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
 use crate::sessions::handoff::registry::AbsenceReason;
@@ -88,7 +87,6 @@ impl Shard {
                 && !waiting.contains(&queued.publication)
         };
         arriving.held.retain(|queued| !has_got(queued));
-        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         let inflight = InflightState::decode(&older.inflight).unwrap_or_default();
         let mut messages = self.sessions.dedup.take_in_doubt(slot);
         messages.retain(|queued| older.received.binary_search(&queued.publication).is_err());
@@ -159,7 +157,6 @@ impl Shard {
     /// Marks the QoS 2 messages of a handed-off session as in doubt: the new node is lost, and may have delivered them. They
     /// must not be delivered twice, so they wait until that node is back, and are dropped if it has ended.
     pub(super) fn mark_qos2_in_doubt(&mut self, slot: u32, absence: AbsenceReason, fx: &mut impl Effects) {
-        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         let client = &mut self.clients[slot];
         if let State::Disconnected(kept) = &mut client.state {
             kept.inflight.mark_qos2_released();

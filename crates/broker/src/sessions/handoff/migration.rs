@@ -204,7 +204,7 @@ pub(crate) enum HandoffMessage<'a> {
     /// Invites the receiver to ask for a session whose client is absent.
     Offer(SessionOffer<'a>),
     OfferDeclined,
-    /// The will of an evicted client, in a [`crate::sessions::local::session_log::SessionHeader`]. The sending node is shutting down.
+    /// The will of an evicted client, in a [`crate::sessions::header::SessionHeader`]. The sending node is shutting down.
     Will {
         due_in_ms: u64,
         header: &'a [u8],
@@ -234,7 +234,7 @@ pub(crate) struct SessionOffer<'a> {
     pub(crate) bytes: u64,
     pub(crate) keepalive: u16,
     pub(crate) is_stored: bool,
-    /// An encoded [`crate::sessions::local::session_log::SessionHeader`].
+    /// An encoded [`crate::sessions::header::SessionHeader`].
     pub(crate) header: &'a [u8],
     /// An encoded [`model::access::Grant`], or nothing.
     pub(crate) grant: &'a [u8],

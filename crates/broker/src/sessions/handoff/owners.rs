@@ -16,6 +16,6 @@ pub(crate) struct AnnouncedOwner<'a> {
     pub names: OwnerIdentity<'a>,
     /// The encoding of `names` lacks this field.
     pub is_anonymous_device: bool,
-    /// True if the session outlives the process of its node.
+    /// True if the session outlives the process of its node. Only a node of 0.6 with `local` says so.
     pub is_stored: bool,
 }

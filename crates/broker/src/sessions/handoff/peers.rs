@@ -58,7 +58,7 @@ impl Shard {
                 fx.send_handoff(from, client, &HandoffMessage::Give(None).encode(client, request))
             }
             (HandoffMessage::Late(unsent), Some(slot)) if self.clients.is_leaving_for(slot, from, request) => {
-                self.sessions.restore_unsent_qos2(slot, unsent, &mut self.clients, &self.subscriptions);
+                self.clients[slot].restore_unsent_qos2(unsent);
             }
             (HandoffMessage::Late(messages), slot) => {
                 let is_expected = |slot: &u32| {

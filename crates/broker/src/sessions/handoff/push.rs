@@ -16,7 +16,7 @@ use crate::sessions::claims::claim;
 use crate::sessions::handoff::migration::{HandoffMessage, SessionOffer};
 use crate::sessions::handoff::pushes::SessionMoveCounts;
 use crate::sessions::handoff::registry::{ClaimRegistry, claim_for_pushed_session};
-use crate::sessions::local::session_log::{SessionHeader, encode_header};
+use crate::sessions::header::{SessionHeader, encode_header};
 use crate::sessions::transit::{FetchingSession, Transit};
 use crate::{Directory, Effects, Shard};
 
@@ -68,7 +68,7 @@ impl Shard {
             will_in_ms: kept.will_at.filter(|_| is_will_allowed).map(|at| at.since(now)),
             bytes: bytes as u64,
             keepalive: client.info.keepalive,
-            is_stored: client.is_stored(),
+            is_stored: self.sessions.stored.contains(&client.id),
             header: &header,
             grant: &client.encode_login(),
         };
@@ -85,9 +85,9 @@ impl Directory {
         self.iter().any(|(_, client)| client.arriving.is_some() || is_moving(client))
     }
 
-    /// The number of persistent sessions that would end with the process.
+    /// The number of persistent sessions that are not replicated.
     pub fn sessions_in_memory(&self) -> usize {
-        self.iter().filter(|(_, client)| client.is_here() && client.is_kept_here() && !client.is_stored()).count()
+        self.iter().filter(|(_, client)| client.is_here() && client.is_kept_here()).count()
     }
 }
 
@@ -123,7 +123,9 @@ impl Shard {
         let mut client = Client::from_stored_header(id.to_owned(), &header, zone);
         let is_contested = self.clients.find(id).is_some()
             || self.sessions.registry.owner(id).is_some_and(|(_, claimed)| claimed > header.stamp);
-        if is_contested || !self.can_accept_offer(offer.bytes, fx) || (offer.is_stored && !client.belongs_on_disk()) {
+        let outbox = &self.sessions.outbox;
+        let can_store = outbox.should_replicate(&client) && outbox.can_adopt_now(id);
+        if is_contested || !self.can_accept_offer(offer.bytes, fx) || (offer.is_stored && !can_store) {
             return HandoffMessage::OfferDeclined.send(from, id, fx);
         }
         let [ends_at, will_at] = [offer.ends_in_ms, offer.will_in_ms].map(|ms| ms.map(|ms| now.plus(ms)));
@@ -139,6 +141,7 @@ impl Shard {
             request: self.rng.next_u64(),
             stamp,
             discard: false,
+            may_be_stored: offer.is_stored,
             waiting: None,
             give_up_at: now.plus(FETCH_LIMIT_MS),
             next: None,
@@ -147,7 +150,7 @@ impl Shard {
         };
         claim(&self.settings, &client.id, Some(stamp), fx);
         fetching.send_request(id, fx);
-        // The expiry interval arrives with the session. Until then the session log must not count this slot as in use.
+        // The expiry interval arrives with the session.
         (client.stamp, client.expiry, client.info.keepalive) = (stamp, 0, offer.keepalive);
         client.state = Transit::Fetching(fetching).into_state();
         let slot = self.clients.add(client);

@@ -12,7 +12,6 @@ use crate::clients::mailbox::RetainedReplay;
 use crate::clients::will::{Will, WillPermission};
 use crate::routing::publication_marks::PublicationMarks;
 use crate::routing::subscriptions::Subscriptions;
-use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::dedup::MigrationDedup;
 use crate::sessions::handoff::migration::MovingSession;
 use crate::sessions::transit::Transit;
@@ -34,9 +33,7 @@ impl Shard {
             session.will.map(|(message, delay)| Box::new(Will::from_parts(message, delay, WillPermission::Restored)));
         let kept = DisconnectedSession::starting_at(now, client.expiry, client.will.as_deref());
         client.state = State::Disconnected(Box::new(kept));
-        client.store_if_due();
         self.sessions.outbox.has_unadopted |= self.sessions.outbox.should_replicate(client);
-        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         self.clients.announce_owner(slot, &self.settings, fx);
         self.sessions.dedup.begin_handoff(slot, session.marks);
         self.sessions.dedup.track_all_publications(slot);

@@ -2,32 +2,41 @@
 //!
 //! 1. The Raft log gets its subscriptions. Meanwhile its mailbox takes messages as before, and a CONNECT waits.
 //! 2. When all nodes send its messages to the Raft log, and the earlier ones are here, the Raft log gets the rest of the session.
-//!    It removes the copies that it has queued meanwhile. In a divided cluster a flush first brings in the relayed ones.
+//!    It removes the copies that it has queued meanwhile. A flush first brings in those that are still on their way.
+//!
+//! A session that arrives from another node goes to the Raft log whole in step 1, because that node may have it on disk and deletes it
+//! after the handoff (ADR 0186). The handoff is confirmed after the commit, and step 2 waits for its late messages.
 
 use std::collections::BTreeMap;
 
+use model::ending::NEVER;
 use model::timing::replica::LAG_MS;
+use model::timing::shard::{RESTORE_SETTLE_MS, SHARD_HOP_MS};
 use model::{ConnectionEndCause, Options};
 use mqtt::session::InflightEntry;
 use mqtt::{Now, Reason};
-use replica::request::{AdoptedSession, CheckedMessageBytes, Request, Subscription};
+use replica::request::{self, AdoptedSession, CheckedMessageBytes, Request, SessionParameters, Subscription};
 
 use crate::clients::client::{Client, State};
 use crate::clients::mailbox::QueuedMessage;
+use crate::clients::pending_conn::WaitingConn;
 use crate::routing::subscriptions::Subscriptions;
+use crate::sessions::claims::claim;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::qos0::state::FlushWaiter;
 use crate::sessions::quorum::wait::AfterCommit;
+use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{AdoptingSession, Transit};
-use crate::{Directory, Effects, Shard};
+use crate::{Directory, Effects, RouteSyncScope, Shard};
 
 /// Number of client slots that one periodic sweep examines for sessions to move into the Raft log: 10,000 per second.
 const SLOTS_A_SWEEP: u32 = 500;
 /// Size at which a request that moves queued messages into the Raft log is full.
-const PART_BYTES: usize = 4 << 20;
+pub(in crate::sessions) const PART_BYTES: usize = 4 << 20;
 /// Bytes by which a request may exceed `PART_BYTES`: the first request also has the inflight window, and no message is
 /// split.
 const EXCESS_BYTES_MAX: usize = 12 << 20;
+
 impl Shard {
     /// Moves all persistent sessions into the Raft log from now on, whatever their zones say. Returns how many are not there
     /// yet.
@@ -56,10 +65,12 @@ impl Shard {
             else {
                 continue;
             };
-            let is_contested = client.arriving.is_some() || self.sessions.registry.owner(&client.id).is_some();
-            let outbox = &self.sessions.outbox[self.sessions.outbox.group_of(&client.id)];
-            let has_space = outbox.is_ready() && !outbox.needs_backpressure();
-            if has_space && client.is_here() && !is_contested && fits_adoption_requests(client) {
+            // A peer asks for the session of a client id that it claims, unless its client has a replicated one.
+            let outbox = &self.sessions.outbox;
+            let is_claimed = self.sessions.registry.owner(&client.id).is_some();
+            let is_contested =
+                client.arriving.is_some() || (is_claimed && !outbox.may_have_session_or_will(&client.id));
+            if outbox.can_adopt_now(&client.id) && client.is_here() && !is_contested && fits_adoption_requests(client) {
                 self.prepare_move_to_log(slot, now, fx);
             } else {
                 self.sessions.outbox.has_unadopted |= !matches!(client.state.transit(), Some(Transit::Attaching(_)));
@@ -73,30 +84,61 @@ impl Shard {
             self.clients[slot].will = None;
             self.disconnect_with_reason(slot, Reason::ServerBusy, ConnectionEndCause::Adopted, now, fx);
         }
-        let (serial, subscriptions) =
-            (self.clients.next_serial(), self.clients.subscriptions_for_log(slot, &self.subscriptions));
-        let client = &mut self.clients[slot];
-        let State::Disconnected(kept) = &mut client.state else { return };
-        let kept = std::mem::take(&mut **kept);
-        client.state =
-            Transit::Adopting(AdoptingSession { serial, kept, sure_until: now.plus(LAG_MS), ..Default::default() })
-                .into_state();
+        let Some(serial) = self.clients.begin_adopting(slot, None, now) else { return };
+        let (client, mut buffer) = (&self.clients[slot], Vec::new());
+        let subscriptions = self.clients.subscriptions_for_log(slot, &self.subscriptions);
         let group = self.sessions.outbox.group_of(&client.id);
         self.sessions
             .outbox
-            .push_request(group, &Request::Prepare(client.session_terms(&mut Vec::new()), subscriptions));
+            .push_request(group, &Request::Prepare(adopted_terms(client, &mut buffer, fx), subscriptions));
         self.sessions.outbox.wait_for_log(group, slot, serial, AfterCommit::Adopt, now, &self.clients);
+    }
+
+    /// Step 1 for a session that has just arrived from another node.
+    pub(in crate::sessions) fn adopt_on_arrival(
+        &mut self,
+        slot: u32,
+        waiting: Option<WaitingConn>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        // The will is not published: the client is back before its delay has passed. [MQTT-3.1.3-9]
+        self.clients[slot].will.take_if(|_| waiting.is_some());
+        let Some(serial) = self.clients.begin_adopting(slot, waiting, now) else { return };
+        if !self.send_session_to_log(slot, now, fx) {
+            return self.give_up_adopting(slot, serial, now, fx);
+        }
+        let of_groups = self.clients[slot].mailbox.extract(|queued| queued.group != 0);
+        if let Some(adopting) = self.clients.adopting_state(slot, serial) {
+            adopting.sent_ahead = Some(of_groups);
+        }
+        let group = self.sessions.outbox.group_of(&self.clients[slot].id);
+        self.sessions.outbox.wait_for_log(group, slot, serial, AfterCommit::Adopt, now, &self.clients);
+        self.clients.arm_timer(slot);
+    }
+
+    /// All nodes have applied step 1, and the messages that have bypassed the Raft log have reached this node.
+    pub(in crate::sessions) fn on_adoption_routed(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
+        let Some(adopting) = self.clients.adopting_state(slot, serial) else { return };
+        adopting.is_routed = true;
+        match self.clients[slot].arriving.as_ref().map(|arriving| arriving.request) {
+            Some(request) => {
+                self.after_routes_synced(RouteSyncScope::Handoff, SessionStep::Settle { slot, request }, now, fx)
+            }
+            None => self.clients.schedule_adoption_flush(slot, now),
+        }
     }
 
     /// The mailbox has all messages that have bypassed the Raft log.
     pub(in crate::sessions) fn flush_for_adoption(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let group = self.sessions.outbox.group_of(&self.clients[slot].id);
         let Some(Transit::Adopting(adopting)) = self.clients[slot].state.transit_mut() else { return };
-        if !group.is_subgroup() || self.sessions.registry.has_unreachable_peer() {
-            return self.finish_adoption(slot, now, fx);
+        let serial = adopting.serial;
+        if self.sessions.registry.has_unreachable_peer() {
+            return self.finish_adoption(slot, serial, now, fx);
         }
         (adopting.done_at, adopting.late) = (None, Some(Default::default()));
-        let waiter = FlushWaiter::Adoption { slot, serial: adopting.serial };
+        let waiter = FlushWaiter::Adoption { slot, serial };
         self.sessions.outbox.await_flush(group, vec![waiter], now, &mut self.clients, &self.subscriptions);
     }
 
@@ -106,23 +148,40 @@ impl Shard {
         // A node that lags may not have sent its messages to the Raft log.
         let is_sure = has_all_peers && now < adopting.sure_until;
         adopting.late.take_if(|_| !is_sure).into_iter().flatten().for_each(|queued| self.enqueue(slot, queued, fx));
-        self.finish_adoption(slot, now, fx);
+        self.finish_adoption(slot, serial, now, fx);
     }
 
-    /// Completes the move of a session into the Raft log (step 2), by sending its will, its inflight window and its
-    /// messages.
-    fn finish_adoption(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    /// Completes the move of a session into the Raft log (step 2).
+    fn finish_adoption(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
+        if !self.send_session_to_log(slot, now, fx) {
+            return self.give_up_adopting(slot, serial, now, fx);
+        }
+        let client = self.sessions.remove_replicated_client(slot, now, &mut self.clients, &mut self.subscriptions, fx);
+        let Some(Transit::Adopting(adopting)) = client.state.into_transit() else { return };
+        if let Some(request) = adopting.asked {
+            self.sessions.outbox.refuse_session(&client.id, request, fx);
+        }
+        if let Some(waiting) = adopting.waiting {
+            self.connect_after_handoff(waiting, now, fx);
+        }
+    }
+
+    /// Sends the will, the inflight window and the messages of a session. Returns false if the Raft log cannot take them.
+    fn send_session_to_log(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> bool {
         let (will, subscriptions) =
             (self.will_for_log(slot, now, fx), self.clients.subscriptions_for_log(slot, &self.subscriptions));
         let (client, mut buffer) = (&self.clients[slot], Vec::new());
-        let Some(Transit::Adopting(adopting)) = client.state.transit() else { return };
+        let Some(Transit::Adopting(adopting)) = client.state.transit() else { return false };
         let group = self.sessions.outbox.group_of(&client.id);
         if self.sessions.outbox.is_full(group.into()) || !fits_adoption_requests(client) {
-            return self.give_up_adopting(slot, adopting.serial, now, fx);
+            return false;
         }
-        let (inflight, terms) = (&adopting.kept.inflight, client.session_terms(&mut buffer));
-        let (awaiting_rel, messages) =
-            (inflight.awaiting_rel().to_vec(), inflight.entries().map(adopted_inflight_entry).collect());
+        let (inflight, terms) = (&adopting.kept.inflight, adopted_terms(client, &mut buffer, fx));
+        let delay = adopting.kept.will_at.map(|at| at.since(now).div_ceil(1_000) as u32);
+        let will = will.map(|will| request::Will { delay: delay.unwrap_or(will.delay), ..will });
+        // The Raft log recognizes a queued message that comes again, but would deliver an inflight one twice.
+        let unsent = inflight.entries().filter(|_| adopting.sent_ahead.is_none());
+        let (awaiting_rel, messages) = (inflight.awaiting_rel().to_vec(), unsent.map(adopted_inflight_entry).collect());
         let mut first =
             Some(AdoptedSession { terms, subscriptions: subscriptions.clone(), will, awaiting_rel, messages });
         // Send the last part of the queue first, because the replica inserts each part before the queued messages.
@@ -140,31 +199,32 @@ impl Shard {
         let outbox = &mut self.sessions.outbox;
         let earlier = if outbox.has_uncommitted_adoption() { outbox.last_adoption } else { Default::default() };
         outbox.last_adoption = earlier.union(outbox.next_position(group.into()));
-        let client = self.sessions.remove_replicated_client(slot, now, &mut self.clients, &mut self.subscriptions, fx);
-        let Some(Transit::Adopting(adopting)) = client.state.into_transit() else { return };
-        if let Some(request) = adopting.asked {
-            self.sessions.outbox.refuse_session(&client.id, request, fx);
-        }
-        if let Some(waiting) = adopting.waiting {
-            self.connect_after_handoff(waiting, now, fx);
-        }
+        true
     }
 
-    /// Cancels the move of a session into the Raft log. The session stays in memory for now.
+    /// Cancels the move of a session into the Raft log. The session stays in memory for now, or on the node from which it arrives.
     pub(super) fn give_up_adopting(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
-        let Some(AdoptingSession { kept, waiting, asked, late, .. }) =
+        let Some(AdoptingSession { kept, waiting, asked, late, sent_ahead, .. }) =
             self.clients.adopting_state(slot, serial).map(std::mem::take)
         else {
             return;
         };
-        self.clients[slot].state = State::Disconnected(Box::new(kept));
-        late.into_iter().flatten().for_each(|queued| self.enqueue(slot, queued, fx));
-        self.clients.arm_timer(slot);
         let id = self.clients[slot].id.clone();
-        self.sessions.outbox.push_request(self.sessions.outbox.group_of(&id), &Request::Unprepare(&id));
-        self.sessions.outbox.has_unadopted = true;
         if let Some(waiting) = waiting {
             self.reporter().refuse_waiting(waiting, Reason::ServerUnavailable, fx);
+        }
+        if let Some(arriving) = self.clients[slot].arriving.take() {
+            self.sessions.remove_client(slot, &mut self.clients, &mut self.subscriptions, fx);
+            claim(&self.settings, &id, None, fx);
+            // The old node has got all other messages too.
+            arriving.held.iter().for_each(|queued| _ = self.return_message_to_group(queued, fx));
+        } else {
+            self.clients[slot].state = State::Disconnected(Box::new(kept));
+            let messages = sent_ahead.into_iter().flatten().chain(late.into_iter().flatten());
+            messages.for_each(|queued| self.enqueue(slot, queued, fx));
+            self.clients.arm_timer(slot);
+            self.sessions.outbox.push_request(self.sessions.outbox.group_of(&id), &Request::Unprepare(&id));
+            self.sessions.outbox.has_unadopted = true;
         }
         if let Some(request) = asked {
             self.session_requested(&id, request, now, fx);
@@ -173,10 +233,10 @@ impl Shard {
 }
 
 impl RaftOutbox {
-    /// Returns the number of sessions that belong in the Raft log and are not committed there yet.
-    pub fn unadopted_count(&self, clients: &Directory) -> usize {
-        let in_memory = clients.iter().filter(|(_, c)| self.should_replicate(c) && !c.is_replicated());
-        in_memory.count().max(usize::from(self.has_uncommitted_adoption()))
+    /// True if the group of this client id has a leader and space.
+    pub(in crate::sessions) fn can_adopt_now(&self, id: &str) -> bool {
+        let outbox = &self[self.group_of(id)];
+        outbox.is_ready() && !outbox.needs_backpressure()
     }
 
     fn has_uncommitted_adoption(&self) -> bool {
@@ -185,6 +245,24 @@ impl RaftOutbox {
 }
 
 impl Directory {
+    /// Returns the serial number of the attempt; `None` unless the session is here without a connection.
+    fn begin_adopting(&mut self, slot: u32, waiting: Option<WaitingConn>, now: Now) -> Option<u64> {
+        let (serial, sure_until) = (self.next_serial(), now.plus(LAG_MS));
+        let State::Disconnected(kept) = &mut self[slot].state else { return None };
+        let adopting =
+            AdoptingSession { serial, kept: std::mem::take(kept), sure_until, waiting, ..Default::default() };
+        self[slot].state = Transit::Adopting(adopting).into_state();
+        Some(serial)
+    }
+
+    /// Lets step 2 of an adoption begin if step 1 is over, after a delay in which the last messages reach this shard.
+    pub(in crate::sessions) fn schedule_adoption_flush(&mut self, slot: u32, now: Now) {
+        if let Some(Transit::Adopting(adopting)) = self[slot].state.transit_mut() {
+            adopting.done_at = adopting.is_routed.then(|| now.plus(SHARD_HOP_MS));
+        }
+        self.arm_timer(slot);
+    }
+
     fn subscriptions_for_log(&self, slot: u32, subscriptions: &Subscriptions) -> Vec<Subscription> {
         let client = &self[slot];
         let markers = subscriptions.markers(slot, client).map(Subscription::from_marker);
@@ -199,7 +277,17 @@ impl Directory {
     }
 }
 
-fn fits_adoption_requests(client: &Client) -> bool {
+/// The Raft log counts the expiry from the adoption, so it gets the rest of the interval.
+fn adopted_terms<'a>(client: &'a Client, buffer: &'a mut Vec<u8>, fx: &impl Effects) -> SessionParameters<'a> {
+    let mut terms = client.session_terms(buffer);
+    if let Some(Transit::Adopting(adopting)) = client.state.transit().filter(|_| client.expiry != NEVER) {
+        let left_ms = adopting.kept.left_of(client.expiry, fx.steady_epoch()).max(RESTORE_SETTLE_MS);
+        terms.rules.expiry = client.expiry.min(left_ms.div_ceil(1_000) as u32);
+    }
+    terms
+}
+
+pub(in crate::sessions) fn fits_adoption_requests(client: &Client) -> bool {
     let largest = client.mailbox.iter().map(|queued| queued.message.as_bytes().len()).max();
     client.kept_bytes() - client.mailbox.bytes() + largest.unwrap_or(0) <= EXCESS_BYTES_MAX
 }

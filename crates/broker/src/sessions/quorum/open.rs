@@ -197,8 +197,6 @@ impl Shard {
             feed.unread = window.into_iter().map(Into::into).collect();
         }
         let client = &mut self.clients[slot];
-        // The session log may still have an earlier session in this slot, whose end it has to write.
-        self.sessions.session_log.mark_changed(slot, client, false);
         (client.durability.0, client.info.created_at) = (Durability::Quorum { wants_copies: false }, created_at);
         // Treat the backlog as if it contained a will of any client. If it has many QoS 0 messages from the offline time,
         // new QoS 0 messages must wait for the backlog anyway.

@@ -194,7 +194,7 @@ impl RaftOutbox {
     }
 
     /// True if a group has a leader and space, so that sessions can move into it.
-    pub(super) fn can_adopt(&self) -> bool {
+    pub fn can_adopt(&self) -> bool {
         self.groups().iter().any(|group| self[group].is_ready() && !self[group].needs_backpressure())
     }
 }

@@ -11,8 +11,7 @@ use super::checks::{DueKey, DueWill};
 use crate::clients::client::{Client, State};
 use crate::clients::will::{Will, WillPermission};
 use crate::permissions::Permissions;
-use crate::sessions::calls::changes::Changed;
-use crate::sessions::local::session_log::SessionHeader;
+use crate::sessions::header::SessionHeader;
 use crate::sessions::quorum::outbox::WillCopyKey;
 use crate::sessions::transit::SessionRequest;
 use crate::sessions::will_rights::checks::WillChecks;
@@ -98,7 +97,6 @@ impl Shard {
             && self.acl().will_verdict(slot, now).is_none()
         {
             self.clients[slot].will = self.take_allowed_will(slot, due_at, now, fx);
-            self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         }
     }
 

@@ -17,7 +17,7 @@ fn subscribers_of_all_kinds() -> (Harness, Vec<Conn>) {
         .enumerate()
     {
         harness.zone.mountpoint = (n == 2).then(|| "m/".to_owned());
-        // The last one is absent, and the harness compares its whole queue with the session log after each step.
+        // The last one is absent.
         harness.zone.max_mqueue_len = Some(if n == 8 { 100 } else { 1_000 });
         // Even digits are at home on the first shard.
         clients.push(harness.connect(0, &format!("c{}", 2 * n), options));

@@ -8,11 +8,11 @@ use mqtt::{Now, Reason, Version};
 
 use super::harness::*;
 use crate::sessions::handoff::registry::AbsenceReason;
-use crate::{EvictionOptions, SessionMoveCounts, Settings, StoredSessions};
+use crate::{EvictionOptions, SessionMoveCounts, Settings};
 
 const NOTHING: [&str; 0] = [];
 
-/// Three nodes with sessions on disk, and a client of node 2 that publishes and gets all wills.
+/// Three nodes, and a client of node 2 that publishes and gets all wills.
 fn cluster() -> (Harness, Conn) {
     cluster_with(SessionOwner::Username)
 }
@@ -83,12 +83,6 @@ fn stop(harness: &mut Harness) {
 
 fn nodes_of(harness: &Harness, id: &str) -> Vec<usize> {
     harness.machines.iter().filter(|m| m.shard.directory().client(id).is_some()).map(|m| m.node).collect()
-}
-
-fn on_disk(harness: &Harness, at: usize) -> usize {
-    let mut stored = StoredSessions::default();
-    assert!(harness.machines[at].log.iter().all(|entry| stored.apply(&entry.bytes)));
-    stored.into_sessions().count()
 }
 
 #[test]
@@ -193,28 +187,9 @@ fn the_expiry_and_the_delay_of_the_will_go_on_although_the_clocks_differ() {
 }
 
 #[test]
-fn a_stored_session_leaves_the_old_disk_only_when_the_new_one_has_it() {
-    let (mut harness, _) = cluster();
-    absent(&mut harness, "c", PERSISTENT);
-    harness.machines[1].driver.unsynced = Some(Vec::new());
-    offer(&mut harness, 1);
-    harness.settle();
-    harness.wait(5_000);
-    assert_eq!(on_disk(&harness, 0), 1);
-    let m = &mut harness.machines[1];
-    for ticket in m.driver.unsynced.take().unwrap() {
-        m.shard.on_routes_synced(ticket, Now(harness.now), &mut m.driver);
-    }
-    assert_eq!(outcome(&mut harness), (1, 0));
-    assert_eq!([0, 1].map(|at| on_disk(&harness, at)), [0, 1]);
-}
-
-#[test]
 fn a_session_stays_whole_if_its_recipient_declines_is_silent_stops_or_dies() {
-    let faults: [fn(&mut Harness); 5] = [
+    let faults: [fn(&mut Harness); 4] = [
         |harness| harness.machines[1].driver.takes_offers = false,
-        // Its zone keeps sessions in memory.
-        |harness| harness.machines[1].shard.set_settings(Settings::default()),
         |harness| harness.machines[1].up = false,
         |harness| {
             let m = &mut harness.machines[1];

@@ -31,7 +31,7 @@ pub use packets::{Conn, ConnectOptions, PERSISTENT, V5, q};
 use crate::routing::exclusive::{ExclusiveClaims, RoundId};
 use crate::sessions::handoff::holders::{HolderAnnouncement, Holders};
 use crate::sessions::handoff::registry::AbsenceReason;
-use crate::{LogEntry, Shard, ShardConfig};
+use crate::{Shard, ShardConfig};
 
 /// A shard with its driver.
 pub struct Machine {
@@ -42,8 +42,6 @@ pub struct Machine {
     known: BTreeMap<(Destination, String), GroupCount>,
     /// Filters of persistent sessions, by machine.
     lasting: BTreeMap<usize, Vec<String>>,
-    /// The log of stored sessions.
-    pub log: Vec<LogEntry>,
     pub up: bool,
 }
 
@@ -60,8 +58,8 @@ impl Machine {
         for other in (0..nodes).filter(|other| *other != node) {
             interest.apply(&Change::NodeKey { destination: peer(other), key: other as u64 + 1 });
         }
-        let (known, lasting, log) = Default::default();
-        Machine { node, number, shard, driver: Driver::new(node, interest), known, lasting, log, up: true }
+        let (known, lasting) = Default::default();
+        Machine { node, number, shard, driver: Driver::new(node, interest), known, lasting, up: true }
     }
 }
 
@@ -129,7 +127,7 @@ impl Harness {
             entries: VecDeque::new(),
             rounds: VecDeque::new(),
             now: 0,
-            zone: Zone { session_durability: SessionDurability::Local, ..Zone::default() },
+            zone: Zone { session_durability: SessionDurability::Memory, ..Zone::default() },
             conns: 0,
             cut: false,
             sides: vec![0; nodes],
@@ -144,9 +142,6 @@ impl Harness {
     pub fn settle(&mut self) {
         for _ in 0..1000 {
             self.spread_routes();
-            for machine in &mut self.machines {
-                machine.log.extend(machine.shard.take_session_changes_checked());
-            }
             if !self.step() {
                 return;
             }

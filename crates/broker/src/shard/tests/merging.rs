@@ -347,7 +347,6 @@ fn a_node_that_stops_during_a_handoff_returns_the_qos_2_messages_that_it_has_not
     harness.lose(x);
     (0..5).for_each(|n| exactly_once(&mut harness, p0, &n.to_string()));
     harness.zone.max_inflight = Some(2);
-    harness.zone.session_durability = config::SessionDurability::Memory;
     let new = connect_later(&mut harness, 1, PERSISTENT);
     assert_eq!(harness.payloads(new), ["0", "1"]);
     let m = &mut harness.machines[1];

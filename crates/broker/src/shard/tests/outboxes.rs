@@ -1,6 +1,5 @@
 //! A shard with an outbox for each session group. The tests take the part of the replicas.
 
-use config::SessionDurability;
 use model::Destination;
 use model::routing::routes::Change;
 use mqtt::{Now, Version};
@@ -21,7 +20,6 @@ const LATE: Now = Now(1 << 40);
 /// One shard whose clients keep their sessions outside the Raft log. Each group has a subscriber of its name and of `both`.
 fn shard(options: ConnectOptions<'_>) -> (Harness, Conn, Conn) {
     let mut harness = Harness::without_owner_checks(1);
-    harness.zone.session_durability = SessionDurability::Local;
     let [p, q] = ["p", "q"].map(|id| harness.connect(0, id, options));
     [p, q].iter().for_each(|conn| _ = harness.got(*conn));
     notify(&mut harness, UNDIVIDED, [Notice::Mode(ReplicaMode::Ready)]);

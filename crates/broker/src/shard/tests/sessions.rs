@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use cluster::Stamp;
-use config::{QueueLimit, SessionDurability};
+use config::QueueLimit;
 use model::Destination;
 use model::access::Verdict;
 use model::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
@@ -852,7 +852,6 @@ fn a_connected_client_gets_all_late_messages_even_if_its_queue_is_shorter() {
 #[test]
 fn a_node_that_stops_publishes_wills_and_gives_group_messages_to_other_members() {
     let mut harness = Harness::new(2, 1);
-    harness.zone.session_durability = SessionDurability::Memory;
     let heir = harness.connect(1, "heir", V5);
     harness.got(heir);
     let member = harness.connect(0, "member", PERSISTENT);

@@ -393,18 +393,15 @@ fn a_member_that_leaves_its_group_last_keeps_its_messages_until_it_ends() {
 
 #[test]
 fn a_node_that_stops_gives_the_messages_of_its_members_to_other_nodes() {
-    for durability in [config::SessionDurability::Memory, config::SessionDurability::Local] {
-        let settings = Settings { shared_strategy: SharedStrategy::Local, ..Settings::default() };
-        let mut harness = Harness::with(2, 2, settings);
-        harness.zone.session_durability = durability;
-        let [_, heir] = busy_member(&mut harness, PERSISTENT, 1, 2);
-        group(&mut harness, &[(1, "sibling1")]);
-        for m in &mut harness.machines[..2] {
-            m.shard.drain(mqtt::Now(0), &mut m.driver);
-        }
-        (0..20).for_each(|_| harness.step_without_routes());
-        assert_eq!(harness.read_all(heir), ["0", "1", "2", "3", "4"], "{durability:?}");
+    let settings = Settings { shared_strategy: SharedStrategy::Local, ..Settings::default() };
+    let mut harness = Harness::with(2, 2, settings);
+    let [_, heir] = busy_member(&mut harness, PERSISTENT, 1, 2);
+    group(&mut harness, &[(1, "sibling1")]);
+    for m in &mut harness.machines[..2] {
+        m.shard.drain(mqtt::Now(0), &mut m.driver);
     }
+    (0..20).for_each(|_| harness.step_without_routes());
+    assert_eq!(harness.read_all(heir), ["0", "1", "2", "3", "4"]);
 }
 
 /// With `local` each shard picks the other one, as long as it counts on the member there.

@@ -1,6 +1,5 @@
 //! Acknowledgements that wait for several holds.
 
-use config::SessionDurability;
 use model::Destination;
 use model::routing::routes::Change;
 use mqtt::{Now, Reason, Version};
@@ -15,7 +14,6 @@ const OLD: ConnectOptions<'_> = ConnectOptions { version: Version::V311, ..PERSI
 /// A publisher whose session is in memory. Retained messages wait for the disk, and those to `logged` for the Raft log.
 fn publisher(options: ConnectOptions<'_>) -> (Harness, Conn) {
     let mut harness = Harness::without_owner_checks(1);
-    harness.zone.session_durability = SessionDurability::Local;
     let p = harness.connect(0, "p", options);
     harness.got(p);
     let m = &mut harness.machines[0];

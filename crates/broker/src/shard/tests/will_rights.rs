@@ -7,7 +7,7 @@ use model::access::{Access, AclAnswer, AclFailure, AclSubject, Operation};
 use mqtt::Now;
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
-use crate::{Settings, StoredSessions};
+use crate::Settings;
 
 const DEVICE: ConnectOptions<'static> = ConnectOptions { keep_alive: 0, will: Some(("will", "gone", 0)), ..V5 };
 const FAILURES: [(Verdict, AclFailure); 3] =
@@ -119,14 +119,11 @@ fn a_restart_does_not_allow_a_will_that_had_no_answer() {
     let (mut before, _) = watched(Settings::default());
     before.connect(0, "d", ConnectOptions { will: DEVICE.will, ..PERSISTENT });
     answer(&mut before, Allow, Some(AclFailure::Skipped));
-    let mut stored = StoredSessions::default();
-    assert!(before.machines[0].log.iter().all(|entry| stored.apply(&entry.bytes)));
+    let stored = before.machines[0].shard.as_stored_sessions();
 
     let (mut harness, watcher) = watched(Settings::default());
     let m = &mut harness.machines[0];
-    stored
-        .into_sessions()
-        .for_each(|it| m.shard.restore_session(it, Arc::new(before.zone.clone()), Now(0), &mut m.driver));
+    stored.into_iter().for_each(|it| m.shard.restore_session(it, Arc::new(before.zone.clone()), Now(0), &mut m.driver));
     harness.wait(30_000);
     assert_eq!((answer(&mut harness, Deny, None), outcome(&mut harness, watcher)), (1, (0, 1)));
 }

@@ -81,7 +81,7 @@ impl NodeEffects for Driver {
 }
 
 impl ConnectionEffects for Driver {
-    broker::stubs!(hold_until_routed, hold_until_stored, try_consume_quota, pause, hold_back_input, resume);
+    broker::stubs!(hold_until_routed, try_consume_quota, pause, hold_back_input, resume);
     broker::stubs!(is_being_read);
 
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
@@ -142,7 +142,7 @@ impl PeerEffects for Driver {
 }
 
 impl StorageEffects for Driver {
-    broker::stubs!(store_delayed, await_sessions_stored);
+    broker::stubs!(store_delayed);
 
     fn retain(
         &mut self,

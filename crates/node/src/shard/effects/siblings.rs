@@ -60,11 +60,6 @@ impl ShardEffects {
         }
     }
 
-    /// Returns the sibling shards that get frames in this loop iteration.
-    pub(in crate::shard) fn siblings_with_frames(&self) -> Vec<usize> {
-        (0..self.batches.len()).filter(|shard| !self.batches[*shard].is_empty()).collect()
-    }
-
     /// Keeps the emptied batch of a sibling for later use.
     pub(in crate::shard) fn recycle_batch(&mut self, frames: FrameBatch) {
         if frames.capacity() <= SPARE_BATCH_BYTES_MAX && self.spare_batches.len() < SPARE_BATCHES_MAX {
@@ -87,7 +82,6 @@ mod tests {
     use crate::delayed::DelayedStore;
     use crate::pressure::MemoryGauge;
     use crate::retained::RetainedStore;
-    use crate::session_logs::SessionLogs;
     use crate::shard::SharedNodeState;
     use crate::shard::lanes::Lanes;
     use auth::AccessControl;
@@ -120,8 +114,6 @@ mod tests {
             access_control: Arc::new(
                 AccessControl::open(&settings, Arc::default(), Arc::default(), Vec::new()).expect("the shipped rules"),
             ),
-            session_logs: SessionLogs::open(&store, disk.clone(), 2).expect("opens").0,
-            stores_sessions: false,
             has_replicated_sessions: Arc::default(),
             has_raft_log: false.into(),
             smallest_disk: u64::MAX.into(),

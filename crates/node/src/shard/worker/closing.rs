@@ -51,7 +51,6 @@ impl Worker {
         if std::mem::take(&mut self.has_deadlines) {
             self.end_overdue_connections(now);
         }
-        self.close_overdue_disk_waits(now);
         self.answer_stalled_pings(now);
         self.close_idle_readers(now);
         for (at, _) in self.listeners.iter().filter(|(_, listener)| listener.paused) {

@@ -13,6 +13,7 @@ use crate::shard::message::{
 use crate::shard::reviews::PendingReviews;
 use crate::shard::traffic::Traffic;
 use crate::shard::view::ShardView;
+use crate::status::StoredSessions;
 
 /// Maximum number of congested clients that a shard reports at a time.
 const CONGESTED_MAX: usize = 100;
@@ -105,6 +106,7 @@ impl Worker {
                 }
                 send_reply(reply, ());
             }
+            ShardCommand::MigrationProgress(reply) => send_reply(reply, shard.take_migration_progress()),
             ShardCommand::DisconnectAll => shard.disconnect_all(now, fx),
             ShardCommand::Wipe(reply) => {
                 shard.wipe(now, fx);
@@ -118,6 +120,13 @@ impl Worker {
             ShardCommand::EndAbandoned(reserve) => shard.evict(broker::Victim::Abandoned(reserve), now, fx),
             ShardCommand::ReleaseMemory => self.release_memory(),
         }
+    }
+
+    /// Returns the state of the replica, and of the connections that wait for the Raft log.
+    fn durable_sessions(&self, now: Now) -> StoredSessions {
+        let ((waiting, waiting_ms), replica) = (self.shard.raft_log().log_wait_stats(now), self.replica_status(now));
+        let sessions = self.shard.gauges().sessions_stored;
+        StoredSessions { enabled: replica.is_some(), sessions, log_bytes: 0, waiting, waiting_ms, replica }
     }
 
     fn metrics(&mut self, now: Now) -> ShardMetrics {

@@ -172,13 +172,7 @@ impl Worker {
         }
         self.meter_login(at, &mut info);
         let is_persistent = connect.session_expiry().map_or(!connect.clean_start, |seconds| seconds > 0);
-        let awaited = self.shard.changes_awaiting_disk();
         self.shard.handle_late_connect(ConnId(at), &connect, info, arrived_at, now, &mut self.effects);
-        if self.shard.changes_awaiting_disk() != awaited {
-            // A clean start has deleted a stored session. Hold the CONNACK until that is on disk, so that the session cannot
-            // return.
-            self.effects.hold_until_stored(ConnId(at));
-        }
         if let Some(profile) = profile {
             self.remember_profile(at, profile);
         }

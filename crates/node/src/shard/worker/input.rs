@@ -168,9 +168,7 @@ impl Worker {
     pub(super) fn can_read(&mut self, at: u32, now: Now) -> bool {
         let Some(conn) = self.conns.get_mut(at as usize) else { return false };
         let pause = self.effects.output(ConnId(at)).pause;
-        let is_held = self.effects.output(ConnId(at)).stored_after.is_earlier_turn();
-        let stays_deferred = is_held || pause != InputPause::None;
-        let is_paused = pause == InputPause::All || (stays_deferred && conn.input_deferred);
+        let is_paused = pause == InputPause::All || (pause != InputPause::None && conn.input_deferred);
         let awaits_check = conn.pending().is_some_and(|pending| matches!(pending.step, PendingStep::Check { .. }));
         if is_paused || (awaits_check && !conn.read_closed) {
             // Reading resumes when the broker ends the pause, or when the authentication result arrives.
@@ -353,9 +351,8 @@ impl Worker {
         if output.ended.is_some() {
             return NextPacket::Ended;
         }
-        let is_held = output.stored_after.is_earlier_turn();
         let is_paused = output.pause != InputPause::None && output.pause.applies_to(bytes.first());
-        if is_held || is_paused || output.paused_until > now {
+        if is_paused || output.paused_until > now {
             conn.input_deferred = true;
             self.note_stalled_input(at, now);
             return NextPacket::Wait;
@@ -437,7 +434,6 @@ impl Worker {
         let allowed =
             if *is_limited { &bytes[..used + self.burst_bytes_max(at).min(bytes.len() - used)] } else { bytes };
         let input = PacketInput { bytes: allowed, packet: frame.length };
-        let awaited = self.shard.changes_awaiting_disk();
         match Packet::decode_from_client(*version, frame) {
             Ok(packet) => used += self.shard.handle_packets(ConnId(at), packet, input, now, &mut self.effects),
             Err(reason) => self.handle_rejected_packet(at, frame, reason, bytes, now),
@@ -448,25 +444,15 @@ impl Worker {
         if *is_limited {
             self.meter_burst(at, used - frame.length);
         }
-        self.pause_after_packet_if_needed(at, packet, awaited);
+        self.pause_after_packet_if_needed(at, packet);
         used
     }
 
-    /// Pauses the connection after a packet if it must wait for a disk write or a rate limit. `awaited` is the value of
-    /// `awaited_changes()` before the packet.
+    /// Pauses the connection after a packet if it must wait for a rate limit.
     #[inline(always)]
-    pub(super) fn pause_after_packet_if_needed(&mut self, at: u32, packet: &AcceptedPacket<'_>, awaited: u64) {
-        let AcceptedPacket { frame, paused_until, .. } = packet;
-        if self.storing.is_on {
-            // A message forwarded to another shard may change stored sessions there too.
-            let is_forwarded = frame.kind == kind::PUBLISH && frame.flags & 6 != 0;
-            let is_forwarded = is_forwarded && !self.effects.siblings_with_frames().is_empty();
-            if is_forwarded || self.shard.changes_awaiting_disk() != awaited {
-                self.effects.hold_until_stored(ConnId(at));
-            }
-        }
-        if let Some(until) = paused_until {
-            self.pause_reads(at, *until);
+    pub(super) fn pause_after_packet_if_needed(&mut self, at: u32, packet: &AcceptedPacket<'_>) {
+        if let Some(until) = packet.paused_until {
+            self.pause_reads(at, until);
         }
     }
 

@@ -131,9 +131,8 @@ impl Worker {
         }
         self.conns[at as usize].bulk_size = PacketSizeClass::of_packet(packet.frame.length);
         self.effects.traffic.in_place += 1;
-        let awaited = self.shard.changes_awaiting_disk();
         self.shard.handle_publish_in_place(ConnId(at), publish, &message, now, &mut self.effects);
-        self.pause_after_packet_if_needed(at, &packet, awaited);
+        self.pause_after_packet_if_needed(at, &packet);
         None
     }
 }

@@ -64,11 +64,8 @@ impl Worker {
             }
             ShardMessage::Release(ticket, reason) => {
                 self.shard.on_hold_released(ticket, reason, now, &mut self.effects);
-                self.release_outputs_after_write();
                 self.release_receipts(&[ticket], reason);
             }
-            ShardMessage::AwaitStoring { from, ticket } => self.storing.siblings.push((from, ticket)),
-            ShardMessage::ChangesStored(changes) => self.record_changes_stored(changes),
             ShardMessage::LoginChecked { connection, check, answer } => {
                 self.resume_checked_login(connection, check, Some(answer))
             }

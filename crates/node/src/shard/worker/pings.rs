@@ -1,4 +1,4 @@
-//! Looks for PINGREQs behind a packet that waits for the Raft log, the disk or the buffer of a sink.
+//! Looks for PINGREQs behind a packet that waits for the Raft log or the buffer of a sink.
 
 use broker::{PING_WAIT_MS, Pressure};
 
@@ -21,10 +21,8 @@ impl Worker {
     }
 
     pub(super) fn answer_stalled_pings(&mut self, now: Now) {
-        let mut all = self.storing.connections_waiting(PING_WAIT_MS, now);
-        all.retain(|at| self.effects.outs[*at as usize].stored_after.is_earlier_turn());
-        all.extend(self.stalled.extract_if(.., |_, since| now.since(*since) >= PING_WAIT_MS).map(|(at, _)| at));
-        for at in all {
+        let all = Vec::from_iter(self.stalled.extract_if(.., |_, since| now.since(*since) >= PING_WAIT_MS));
+        for (at, _) in all {
             let Some(conn) = self.conns.get(at as usize).filter(|conn| conn.is_open()) else { continue };
             if !self.shard.directory().lets_pings_overtake(ConnId(at))
                 || self.effects.output(ConnId(at)).out.len() > UNREAD_MAX
@@ -40,26 +38,6 @@ impl Worker {
                     self.shard.handle_waiting_pings(ConnId(at), &bytes, now, &mut self.effects),
                 );
             }
-            if self.effects.output(ConnId(at)).is_held() && !self.conns[at as usize].write_blocked {
-                self.send_held_pingresps(at);
-            }
-        }
-    }
-
-    /// Writes the PINGRESPs of an output that waits for the session log. An error is left to the write after the wait.
-    fn send_held_pingresps(&mut self, at: u32) {
-        if self.effects.observers.watch_output {
-            self.report_sent(at);
-        }
-        let (stream, out) = (&mut self.conns[at as usize].stream, &mut self.effects.outs[at as usize].out);
-        out.send_pingresps_first(|bytes| {
-            let sent = stream.write(&[io::IoSlice::new(bytes)]).unwrap_or(0);
-            _ = stream.flush();
-            self.effects.traffic.bytes_sent += sent as u64;
-            sent
-        });
-        if self.effects.observers.watch_output {
-            self.effects.observers.mark_output_reported(at, out.len());
         }
     }
 

@@ -27,8 +27,6 @@ impl Worker {
         if admission == FullQueuePolicy::Accepted {
             // Do not wait for the local disk: a failing disk must not delay messages that their sender would never retry.
             tickets.clear();
-        } else if self.storing.is_on && qos > QoS::AtMostOnce {
-            tickets.push(self.disk_write_ticket());
         }
         self.receipts.push(PendingReceipt { batch, tickets, reply });
         self.confirm_receipts();

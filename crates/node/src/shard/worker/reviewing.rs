@@ -41,14 +41,8 @@ impl Worker {
         {
             self.effects.observers.follow_up_topics.entry(conn.0).or_default().push(topic.clone());
         }
-        let awaited = self.shard.changes_awaiting_disk();
-        let is_answered = postponed.needs_ack();
         self.effects.output(conn).pause = InputPause::None;
         self.shard.on_review_done(postponed, revision, now, &mut self.effects);
-        let is_forwarded = is_answered && !self.effects.siblings_with_frames().is_empty();
-        if self.storing.is_on && (is_forwarded || self.shard.changes_awaiting_disk() != awaited) {
-            self.effects.hold_until_stored(conn);
-        }
         self.resume_reading_after_review(conn.0, is_lost, now);
     }
 

@@ -1,6 +1,5 @@
 //! An acknowledged message reaches each session that had a SUBACK for its topic, and one member of each shared group.
 
-use broker::SessionDurability;
 use config::OverflowPolicy;
 use mqtt::QoS;
 
@@ -110,14 +109,12 @@ fn explain_loss_in_memory(run: &Run<'_>, n: usize, message: &Published, qos: QoS
         let own = &troubles.hosts[host];
         own.lost.during(from, to) || (own.departing.during(from, to) && troubles.delay.affects(from, to))
     };
-    let is_local = run.plan.replication.durability == SessionDurability::Local;
     let is_silent = ways.clone().any(|(a, b)| troubles.hosts[a].apart[b].affects(from, to));
     let has_moved =
         device.hosts_during(troubles.split.began_at(from, AGREE_MS).saturating_sub(TRANSIT_MS), to).count() > 1;
     let is_left_behind = has_moved && message.hosts.iter().any(|host| troubles.hosts[*host].is_apart(from, to));
     first_of([
         (ways.clone().any(|(a, b)| has_ended(a) || has_ended(b)), allowed::IN_TRANSIT),
-        (is_local && ways.clone().any(|(a, b)| a != b && troubles.hosts[b].down.during(from, to)), allowed::NODE_DOWN),
         (
             (is_silent && (!device.client.keeps_session || qos == QoS::AtMostOnce)) || is_left_behind,
             allowed::SILENT_NODE,

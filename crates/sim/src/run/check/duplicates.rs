@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use broker::SessionDurability;
 use mqtt::QoS;
 
 use crate::allowed::{self, Quote, first_of};
@@ -73,14 +72,12 @@ fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quo
             && groups.any(|filter| device.session.subscriptions.contains_key(filter))
     };
     let is_direct = qos == QoS::AtMostOnce || (is_refused && run.devices.iter().enumerate().any(has_group_in_memory));
-    let is_local = run.plan.replication.durability == SessionDurability::Local;
     let mut members = run.devices.iter().filter(|it| it.audience().is_some() && it.role == device.role);
     let has_second = device.second_session.since(from)
         || members.any(|it| it.second_session.since(from))
         || run.devices[message.publisher].second_session.since(from);
     first_of([
         (run.plan.is_quorum() && !run.is_replicated(n) && has_failed, allowed::CLEAN_TWICE),
-        (is_local && is_repeated && troubles.has_loss(from, now), allowed::LOCAL_TWICE),
         (has_second, allowed::SECOND_SESSION),
         (!run.is_replicated(n) && is_refused, allowed::REFUSED_ARRIVES),
     ])

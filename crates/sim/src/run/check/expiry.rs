@@ -1,8 +1,6 @@
 //! No session ends early, and none outlives a clean start. The expiry interval cannot begin before the last request that the cluster has
 //! confirmed to the client.
 
-use broker::SessionDurability;
-
 use crate::allowed::{self, Quote, first_of};
 use crate::run::Run;
 use crate::run::device::Role;
@@ -32,10 +30,9 @@ pub fn has_right_session(run: &Run<'_>, n: usize, is_present: bool) -> Verdict {
     violated(Check::Expiry, explanation, format!("the session of c{n} has ended, but was alive at {alive_at}"))
 }
 
-/// The reason why a session with `memory` or `local` may have ended since that time.
+/// The reason why a session in memory may have ended since that time.
 pub fn explain_end_in_memory(run: &Run<'_>, n: usize, since: u64) -> Option<Quote> {
     let (device, troubles) = (&run.devices[n], &run.troubles);
-    let is_local = run.plan.replication.durability == SessionDurability::Local;
     let on_host = troubles.hosts.iter().zip(&device.visits).enumerate().find_map(|(host, (own, visits))| {
         let is_leave = |at: u64| {
             own.wiped.during(at, at)
@@ -51,15 +48,10 @@ pub fn explain_end_in_memory(run: &Run<'_>, n: usize, since: u64) -> Option<Quot
             troubles.delay.is_recent(time) || others.any(|(_, it)| it.down.is_recent(time) && !run.plan.is_routine)
         };
         first_of([
-            (is_hit(if is_local { &own.wiped } else { &own.lost }), allowed::SESSION_ENDS),
+            (is_hit(&own.lost), allowed::SESSION_ENDS),
             // The others give up the sessions of a removed node before that node hears of its removal.
             (own.is_removed && visits.is_recent(run.world.now), allowed::SESSION_ENDS),
-            (
-                own.departing.ends().any(|at| {
-                    at >= since && (!is_local || own.wiped.during(at, at + 100)) && visits.is_recent(at) && is_alone(at)
-                }),
-                allowed::NO_TAKER,
-            ),
+            (own.departing.ends().any(|at| at >= since && visits.is_recent(at) && is_alone(at)), allowed::NO_TAKER),
         ])
     });
     on_host.or(device.second_session.since(since).then_some(allowed::SECOND_SESSION))

@@ -172,19 +172,18 @@ fn a_node_without_the_setting_writes_to_the_sessions_of_the_others() {
 }
 
 #[test]
-fn sessions_on_the_disk_of_a_node_move_into_the_log_with_their_packet_identifiers() {
-    let node = &quorum_with(1, |config| config.zone.session_durability = SessionDurability::Local)[0];
+fn sessions_in_memory_move_into_the_log_with_their_packet_identifiers() {
+    let node = &Cluster::with(1, Config::in_memory)[0];
     let mut client = device(node, "device");
     client.subscribe("t", 1).acknowledge_by_hand();
     publish(node, 1..=50);
     let (first, second) = (client.message(), client.message());
     client.ack(AckKind::Puback, first.id);
     client.ping();
-    node.stop();
     node.configure(replicating);
-    node.start();
     let mut last = 50;
     node.until("the session is replicated", || {
+        node.adopt_all();
         last += 5;
         publish(node, last - 4..=last);
         node.replica().queued == u64::from(last) - 1
@@ -215,27 +214,22 @@ fn a_queue_that_is_larger_than_a_request_moves_whole_and_in_order() {
 
 #[test]
 fn a_leave_moves_the_sessions_that_are_not_replicated() {
-    for durability in [SessionDurability::Memory, SessionDurability::Local] {
-        let nodes = Cluster::with(2, |config| {
-            config.in_memory();
-            config.zone.session_durability = durability;
-        });
-        absent(&nodes[1], "device", "t", 1);
-        let _connected = device(&nodes[1], "connected");
-        publish(&nodes[1], 1..=3);
-        nodes[1].leave();
-        resumed(&nodes[0], "connected");
-        gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
-        assert!(!device(&nodes[1], "device").is_present);
-    }
+    let nodes = Cluster::with(2, Config::in_memory);
+    absent(&nodes[1], "device", "t", 1);
+    let _connected = device(&nodes[1], "connected");
+    publish(&nodes[1], 1..=3);
+    nodes[1].leave();
+    resumed(&nodes[0], "connected");
+    gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
+    assert!(!device(&nodes[1], "device").is_present);
 }
 
 #[test]
 fn a_leave_is_refused_if_the_other_nodes_decline_its_sessions() {
     let nodes = Cluster::with(2, Config::in_memory);
-    nodes[1].configure(|config| config.zone.session_durability = SessionDurability::Local);
-    nodes[1].stop();
-    absent(nodes[1].start(), "device", "t", 1);
+    absent(&nodes[1], "device", "t", 1);
+    nodes[0].use_memory(3_800_000, 4_000_000);
+    nodes.wait(2_000);
     nodes[1].begin_leave();
     nodes.wait(10_000);
     assert_eq!(nodes[1].running_members(), 2);
@@ -244,11 +238,10 @@ fn a_leave_is_refused_if_the_other_nodes_decline_its_sessions() {
 
 #[test]
 fn a_leave_is_refused_while_no_member_runs_that_could_take_its_sessions() {
-    for durability in [SessionDurability::Quorum, SessionDurability::Memory, SessionDurability::Local] {
+    for durability in [SessionDurability::Quorum, SessionDurability::Memory] {
         let nodes = Cluster::with(2, |config| {
             if durability != SessionDurability::Quorum {
                 config.in_memory();
-                config.zone.session_durability = durability;
             }
         });
         absent(&nodes[1], "device", "t", 1);

@@ -91,10 +91,9 @@ fn a_zone_without_replicated_sessions_needs_no_other_node() {
     let nodes = quorum(3);
     nodes.cut(&[2]);
     nodes.wait(8_000);
-    for durability in [SessionDurability::Memory, SessionDurability::Local] {
-        let mut publisher = nodes[2].connect("publisher").zone(|zone| zone.session_durability = durability).open();
-        let began = nodes.now();
-        publisher.retain("setpoint", "25");
-        assert!(nodes.now() - began < 50);
-    }
+    let mut publisher =
+        nodes[2].connect("publisher").zone(|zone| zone.session_durability = SessionDurability::Memory).open();
+    let began = nodes.now();
+    publisher.retain("setpoint", "25");
+    assert!(nodes.now() - began < 50);
 }

@@ -70,7 +70,7 @@ fn messages_that_another_group_relays_during_the_switch_come_once_and_in_order()
     (0..4).for_each(|number| switch(&nodes, number));
     // The session of the publisher stays replicated, as its zone is not for memory.
     let stays = |zone: &mut config::Zone| {
-        (zone.session_durability, zone.max_awaiting_rel) = (config::SessionDurability::Local, None)
+        (zone.session_durability, zone.max_awaiting_rel) = (config::SessionDurability::Quorum, None)
     };
     let mut publisher = nodes[1].connect(&id).expiry(600).zone(stays).open();
     nodes.iter().for_each(|node| node.slow_syncs(70));

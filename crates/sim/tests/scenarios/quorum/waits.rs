@@ -122,21 +122,6 @@ fn a_pingresp_overtakes_a_subscribe_that_waits_for_the_disk_and_the_packets_behi
 }
 
 #[test]
-fn a_pingresp_overtakes_the_output_that_waits_for_the_session_log() {
-    let nodes = Cluster::with(1, |config| config.zone.session_durability = config::SessionDurability::Local);
-    let mut client = device(&nodes[0], "device");
-    client.subscribe("t", 2);
-    let mut publisher = nodes[0].client("publisher");
-    nodes[0].slow_syncs(4_000);
-    publisher.send_publish("t", &large(1), 2);
-    let began = nodes.now();
-    client.ping();
-    assert!(nodes.now() - began < 1_000);
-    assert_eq!(client.packet_within(1_000), None, "the message waits for the disk");
-    gets_large(&mut client, 1..=1);
-}
-
-#[test]
 fn nodes_that_start_with_outdated_voters_admit_clean_sessions_without_a_quorum() {
     let nodes = quorum_with(4, Config::undivided);
     nodes.stop_together(&[0, 1]);

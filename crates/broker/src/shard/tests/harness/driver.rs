@@ -36,8 +36,6 @@ pub struct Driver {
     pub stored: VecDeque<Ticket>,
     pub retained: Retained,
     pub disk: Completion,
-    /// While this is set, nothing reaches the disk, and the tickets that wait for the session log collect here.
-    pub unsynced: Option<Vec<Ticket>>,
     pub takes_offers: bool,
     /// The open questions to ACL back ends.
     pub will_queries: Vec<WillQuery>,
@@ -75,7 +73,6 @@ impl Driver {
             stored: VecDeque::new(),
             retained: Retained::default(),
             disk: Completion::Over,
-            unsynced: None,
             will_queries: Vec::new(),
             takes_offers: true,
             pressure: Pressure::None,
@@ -123,7 +120,7 @@ impl NodeEffects for Driver {
 }
 
 impl ConnectionEffects for Driver {
-    crate::stubs!(hold_until_stored, try_consume_quota);
+    crate::stubs!(try_consume_quota);
 
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
         self.outs.entry(conn).or_default()
@@ -252,12 +249,6 @@ impl StorageEffects for Driver {
             self.stored.push_back(ticket);
         }
         has_capacity
-    }
-
-    fn await_sessions_stored(&mut self, ticket: Ticket) -> Completion {
-        let Some(tickets) = &mut self.unsynced else { return Completion::Over };
-        tickets.push(ticket);
-        Completion::Later
     }
 }
 

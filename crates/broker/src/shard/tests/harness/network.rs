@@ -178,7 +178,7 @@ impl Harness {
                 m.shard.on_routes_synced(ticket, now, &mut m.driver);
                 moved = true;
             }
-            while let Some(ticket) = m.driver.stored.pop_front_if(|_| m.driver.unsynced.is_none()) {
+            while let Some(ticket) = m.driver.stored.pop_front() {
                 m.shard.on_hold_released(ticket, Reason::Success, now, &mut m.driver);
                 moved = true;
             }

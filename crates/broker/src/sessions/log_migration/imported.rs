@@ -10,9 +10,8 @@ use mqtt::session::{InflightEntry, InflightState};
 use mqtt::{Epoch, Message, Version};
 
 use super::record::LogEntryWriter;
-use super::{CurrentMessage, SessionHeader};
 use crate::clients::client::{Client, DisconnectedSession, State};
-use crate::clients::mailbox::QueuedMessage;
+use crate::sessions::header::SessionHeader;
 
 /// Size at which an entry is full. Its last record may exceed this size.
 const ENTRY_BYTES: usize = 16 << 20;
@@ -62,18 +61,17 @@ impl ImportedSession {
             // A header has only the name of its zone.
             let named = || Arc::new(Zone { name: session.zone.clone(), ..Zone::default() });
             let client = session.to_client(Arc::clone(zones.entry(&session.zone).or_insert_with(named)), now);
-            writer.begin_session(slot, &client.id);
-            writer.write_header(slot, &client);
+            writer.begin_session(slot, &client);
             for ((filter, options), key) in session.subscriptions.iter().zip(0..) {
                 writer.subscribe(slot, key, *options, filter);
             }
             write_if_full(&mut writer)?;
             for entry in &session.inflight {
-                writer.append_message(slot, CurrentMessage::Sent(entry));
+                writer.append_inflight(slot, entry);
                 write_if_full(&mut writer)?;
             }
             for (message, options) in &session.queued {
-                writer.append_message(slot, CurrentMessage::Waiting(&QueuedMessage::new(message.clone(), *options, 0)));
+                writer.append_queued(slot, message, *options);
                 write_if_full(&mut writer)?;
             }
         }
@@ -107,11 +105,8 @@ impl ImportedSession {
         };
         let inflight = InflightState::from_parts([].into(), self.awaiting_rel.clone());
         let mut client = Client::from_stored_header(self.client_id.clone(), &header, zone);
-        client.state = State::Disconnected(Box::new(DisconnectedSession {
-            inflight,
-            absent_since: now.0,
-            ..DisconnectedSession::default()
-        }));
+        client.state =
+            State::Disconnected(Box::new(DisconnectedSession { inflight, ..DisconnectedSession::default() }));
         client
     }
 }

@@ -1,6 +1,9 @@
-//! Sessions on the disk of this node: logs their changes, and restores them after a start.
+//! The migration of stored session logs (ADR 0186), which `local` wrote up to release 0.6 and an import still writes. Their sessions
+//! return to memory, from where `quorum/adopt.rs` moves them into the Raft log.
 
-pub(super) mod session_log;
+mod imported;
+mod record;
+mod stored;
 
 use std::sync::Arc;
 
@@ -8,31 +11,30 @@ use config::Zone;
 use model::ending::NEVER;
 use model::timing::shard::RESTORE_SETTLE_MS;
 use mqtt::Now;
+use replica::LogPosition;
 
 use crate::clients::client::{Client, State};
 use crate::clients::will::WillPermission;
 use crate::sessions::claims::claim;
-use crate::sessions::local::session_log::{LogEntry, StoredSession};
+use crate::sessions::quorum::adopt::fits_adoption_requests;
 use crate::{Effects, Shard};
 
+pub use imported::ImportedSession;
+pub use stored::{StoredSession, StoredSessions};
+
+/// The state of the restored sessions of a shard.
+#[derive(Debug, Default)]
+pub struct MigrationProgress {
+    /// The sessions that need their session log no more once `position` is committed.
+    pub finished: Vec<Arc<str>>,
+    pub position: LogPosition,
+    /// The number of sessions that wait for the Raft log.
+    pub waiting: usize,
+    /// The number of sessions that cannot move before their clients have taken some messages.
+    pub too_large: usize,
+}
+
 impl Shard {
-    /// Counts the session changes that must be on disk before clients get their answers. The answers wait until the next
-    /// entry of [`Shard::take_session_changes`] is on disk.
-    #[inline]
-    pub fn changes_awaiting_disk(&self) -> u64 {
-        self.sessions.session_log.awaited_changes
-    }
-
-    /// Takes the changes of stored sessions since the last call, as one entry of the session log. Called at the end of a
-    /// turn.
-    pub fn take_session_changes(&mut self) -> Option<LogEntry> {
-        let changed = self.sessions.session_log.take_changed(&mut self.clients);
-        if changed.is_empty() {
-            return None;
-        }
-        self.sessions.session_log.build_next_entry(changed, |slot| self.clients.get(slot), &self.subscriptions)
-    }
-
     /// Restores a session that was stored before this node started. A client that has connected since keeps its new session.
     pub fn restore_session(&mut self, stored: StoredSession, zone: Arc<Zone>, now: Now, fx: &mut impl Effects) {
         let Some((id, header, session)) = stored.into_parts() else { return };
@@ -43,6 +45,7 @@ impl Shard {
         let client = Client::from_stored_header(id, &header, zone);
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
         let slot = self.clients.add(client);
+        self.sessions.stored.insert(Arc::clone(&id));
         claim(&self.settings, &id, Some(stamp), fx);
         let inflight = self.restore_session_snapshot(slot, session, now, fx);
         // No message from before the restart is still in flight, so nothing needs deduplication.
@@ -68,13 +71,20 @@ impl Shard {
         self.clients.arm_timer(slot);
     }
 
-    /// Calls [`Shard::take_session_changes`], and checks that the session log describes all stored sessions.
-    #[cfg(test)]
-    pub(crate) fn take_session_changes_checked(&mut self) -> Option<LogEntry> {
-        let entry = self.take_session_changes();
-        for (slot, client) in self.clients.iter() {
-            self.sessions.session_log.assert_matches_session(slot, client, &self.subscriptions);
-        }
-        entry
+    /// Takes the restored sessions that have been adopted, have moved or have ended, and those that belong in memory.
+    pub fn take_migration_progress(&mut self) -> MigrationProgress {
+        let outbox = &self.sessions.outbox;
+        let mut progress = MigrationProgress { position: outbox.last_adoption, ..MigrationProgress::default() };
+        self.sessions.stored.retain(|id| {
+            let client = self.clients.find(id).map(|slot| &self.clients[slot]);
+            let left = client.filter(|client| outbox.should_replicate(client) && !client.is_replicated());
+            match left {
+                Some(client) if fits_adoption_requests(client) => progress.waiting += 1,
+                Some(_) => progress.too_large += 1,
+                None => progress.finished.push(Arc::clone(id)),
+            }
+            left.is_some()
+        });
+        progress
     }
 }

@@ -1,30 +1,28 @@
 //! The encoding of a log entry. It begins with a version. Then come records, each with a tag and the slot of its session; all
 //! numbers are big endian. A message that several sessions have is written once for each entry.
 
-use std::sync::Arc;
-
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use model::Options;
 use model::routing::frame::{put_bytes, put_text};
+use mqtt::Message;
 use mqtt::session::InflightEntry;
-use mqtt::{Epoch, Message, MessageRef, Properties, QoS};
 
-use super::CurrentMessage;
 use crate::clients::client::Client;
+use crate::sessions::header::encode_header;
 
 pub(super) const VERSION: u8 = 1;
 
 /// Record that begins a session, with its client id. Earlier records of the same slot no longer apply.
 pub(super) const BEGIN: u8 = 1;
 pub(super) const END: u8 = 2;
-/// Record with all of a session except its subscriptions and messages, see [`super::stored::SessionHeader`].
+/// Record with all of a session except its subscriptions and messages, see [`crate::sessions::header::SessionHeader`].
 pub(super) const HEADER: u8 = 3;
 /// Record of a subscription: its key, its options, and its filter as text.
 pub(super) const SUBSCRIBE: u8 = 4;
 pub(super) const UNSUBSCRIBE: u8 = 5;
 /// Record with the bytes of a message. It has no slot. Messages are numbered from 0 within the entry.
-/// Right before a [`HEADER`], its payload is the encoded [`Grant`] of that session.
+/// Right before a [`HEADER`], its payload is the encoded [`model::access::Grant`] of that session.
 pub(super) const MESSAGE: u8 = 6;
 /// Record that appends a queued message to a session: message number, publication id, options and group.
 pub(super) const WAITING: u8 = 7;
@@ -36,16 +34,14 @@ pub(super) const SENT: u8 = 9;
 pub(super) const REMOVE: u8 = 10;
 
 /// The message number for a QoS 2 message after its PUBREC, which has no content any more.
-pub(super) const NO_MESSAGE: u32 = u32::MAX;
+const NO_MESSAGE: u32 = u32::MAX;
 
-/// Encodes the records of one entry of the session log.
+/// Encodes the records of one entry, for an import.
 #[derive(Default)]
 pub(super) struct LogEntryWriter {
     bytes: Vec<u8>,
     /// The number of each message that was written to this entry, by the address of its buffer.
     messages: HashMap<usize, u32, FixedState>,
-    /// The number of grants, which count as messages.
-    grants: u32,
 }
 
 impl LogEntryWriter {
@@ -71,33 +67,10 @@ impl LogEntryWriter {
         &mut self.bytes
     }
 
-    pub fn begin_session(&mut self, slot: u32, id: &Arc<str>) {
-        put_text(self.begin_record(BEGIN, slot), id);
-    }
-
-    pub fn end_session(&mut self, slot: u32) {
-        self.begin_record(END, slot);
-    }
-
-    pub fn write_header(&mut self, slot: u32, client: &Client) {
-        let payload = &client.encode_login();
-        if !payload.is_empty() {
-            let login = MessageRef {
-                topic: "login",
-                payload,
-                properties: Properties::NONE,
-                qos: QoS::AtMostOnce,
-                retain: false,
-                created: Epoch(0),
-                expiry: None,
-                publisher: &[],
-            };
-            self.write_tag(MESSAGE);
-            put_bytes(&mut self.bytes, login.to_message().as_bytes());
-            self.grants += 1;
-        }
+    pub fn begin_session(&mut self, slot: u32, client: &Client) {
+        put_text(self.begin_record(BEGIN, slot), &client.id);
         let mut header = Vec::new();
-        super::stored::encode_header_at(client, super::absent_since(client), &mut header);
+        encode_header(client, &mut header);
         put_bytes(self.begin_record(HEADER, slot), &header);
     }
 
@@ -108,43 +81,27 @@ impl LogEntryWriter {
         put_text(bytes, filter);
     }
 
-    pub fn unsubscribe(&mut self, slot: u32, key: u64) {
-        self.begin_record(UNSUBSCRIBE, slot).extend_from_slice(&key.to_be_bytes());
+    /// Appends a message that has no publication id and no group.
+    pub fn append_queued(&mut self, slot: u32, message: &Message, options: Options) {
+        let message = self.intern_message(message);
+        let bytes = self.begin_record(WAITING, slot);
+        bytes.extend_from_slice(&message.to_be_bytes());
+        bytes.extend_from_slice(&0u64.to_be_bytes());
+        bytes.extend_from_slice(&options.pack().to_be_bytes());
+        bytes.extend_from_slice(&0u32.to_be_bytes());
     }
 
-    pub fn append_message(&mut self, slot: u32, present: CurrentMessage<'_>) {
-        let message = present.message().map_or(NO_MESSAGE, |message| self.intern_message(message));
-        match present {
-            CurrentMessage::Waiting(queued) => {
-                let bytes = self.begin_record(WAITING, slot);
-                bytes.extend_from_slice(&message.to_be_bytes());
-                bytes.extend_from_slice(&queued.publication.0.to_be_bytes());
-                bytes.extend_from_slice(&queued.options.to_be_bytes());
-                bytes.extend_from_slice(&queued.group.to_be_bytes());
-            }
-            CurrentMessage::Sent(entry) => {
-                let bytes = self.begin_record(UNACKNOWLEDGED, slot);
-                bytes.extend_from_slice(&message.to_be_bytes());
-                put_inflight_header(bytes, entry);
-            }
-        }
-    }
-
-    pub fn mark_sent(&mut self, slot: u32, at: usize, entry: &InflightEntry) {
-        let bytes = self.begin_record(SENT, slot);
-        bytes.extend_from_slice(&(at as u32).to_be_bytes());
-        put_inflight_header(bytes, entry);
-    }
-
-    pub fn remove_messages(&mut self, slot: u32, at: usize, count: usize) {
-        let bytes = self.begin_record(REMOVE, slot);
-        bytes.extend_from_slice(&(at as u32).to_be_bytes());
-        bytes.extend_from_slice(&(count as u32).to_be_bytes());
+    pub fn append_inflight(&mut self, slot: u32, entry: &InflightEntry) {
+        let (message, mut head) = (entry.message().map_or(NO_MESSAGE, |it| self.intern_message(it)), Vec::new());
+        entry.encode_head(&mut head);
+        let bytes = self.begin_record(UNACKNOWLEDGED, slot);
+        bytes.extend_from_slice(&message.to_be_bytes());
+        put_bytes(bytes, &head);
     }
 
     /// Returns the number of a message within this entry. A new message is written first.
     fn intern_message(&mut self, message: &Message) -> u32 {
-        let (next, address) = (self.messages.len() as u32 + self.grants, message.as_bytes().as_ptr().addr());
+        let (next, address) = (self.messages.len() as u32, message.as_bytes().as_ptr().addr());
         if let Some(number) = self.messages.get(&address) {
             return *number;
         }
@@ -155,8 +112,3 @@ impl LogEntryWriter {
     }
 }
 
-fn put_inflight_header(bytes: &mut Vec<u8>, entry: &InflightEntry) {
-    let mut head = Vec::with_capacity(16);
-    entry.encode_head(&mut head);
-    put_bytes(bytes, &head);
-}
