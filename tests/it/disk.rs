@@ -231,27 +231,3 @@ fn the_stop_command_fails_if_the_node_runs_out_of_time() {
     node.emqx(&["stop"]).has("before its stop was complete").fails();
     node.logs("did not stop in time");
 }
-
-#[test]
-fn records_of_sessions_are_written_again_after_a_failed_sync_too() {
-    let mut node = Node::new();
-    node.set("mqtt.session_durability", "local");
-    node.set("mqtt.session_quorum_wait", "10m");
-    let switch = with_failing_syncs(&mut node);
-    node.start();
-    let mut subscriber = node.connect("s").expiry(600).open();
-    subscriber.subscribe("t", 1);
-    let mut publisher = node.client("p");
-    // If another write meets the failure first, the message is written only afterwards, and once.
-    let is_repeated = |seed| {
-        let lost = unique(seed, 64);
-        fs::write(&switch, "").unwrap();
-        publisher.send_publish("t", lost.as_bytes(), 1, false, vec![]);
-        until("the alarm is raised", || alarms(&node).contains(&"disk_sync_failed".to_owned()));
-        fs::remove_file(&switch).unwrap();
-        assert!(publisher.packet_within(Duration::from_secs(120)).is_some());
-        node.ctl(&["alarms", "deactivate", "disk_sync_failed"]).ok();
-        offsets(&journal(&node), lost.as_bytes()).len() > 1
-    };
-    assert!((3..9).any(is_repeated));
-}

@@ -1,4 +1,4 @@
-//! Tests of sessions on the disk of their node: `mqtt.session_durability = local`.
+//! Tests of a single node with `mqtt.session_durability = local`, which means `quorum`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -147,8 +147,8 @@ fn the_status_shows_stored_sessions_and_clients_that_wait_for_the_disk() {
     node.start();
     subscriber(&node, 1).subscribe("t", 1);
     let status = || node.ctl(&["durable", "status"]).out;
-    until("the session is stored", || status().contains("1 session on disk"));
-    assert!(status().ends_with("no client waits for the disk\n"), "{}", status());
+    until("the session is stored", || status().contains("1 replicated session"));
+    assert!(status().contains("no client waits for the disk"), "{}", status());
     std::fs::write(&switch, "").expect("written");
     let mut publisher = node.client("publisher");
     publisher.send_publish("t", b"1", 1, false, vec![]);
@@ -169,8 +169,7 @@ fn a_message_that_cannot_be_stored_is_not_acknowledged() {
     std::fs::write(&switch, "").expect("written");
     let mut publisher = node.client("publisher");
     publisher.publish("nobody", "1", 1);
-    publisher.send_publish("t", b"2", 1, false, vec![]);
-    assert_eq!(publisher.ended(), None);
+    assert_eq!(publisher.publish_with("t", "2", 1, false, vec![]), 0x97);
     // Others go on.
     let mut clean = node.client("clean");
     clean.subscribe("live", 1);
@@ -179,7 +178,6 @@ fn a_message_that_cannot_be_stored_is_not_acknowledged() {
     std::fs::remove_file(&switch).expect("removed");
     until("the disk works again", || {
         let mut publisher = node.client("publisher");
-        publisher.send_publish("t", b"4", 1, false, vec![]);
-        publisher.packet_within(Duration::from_secs(3)).is_some()
+        publisher.publish_with("t", "4", 1, false, vec![]) == 0
     });
 }

@@ -28,39 +28,33 @@ fn resume(node: &Node, id: &str) -> Vec<String> {
 
 #[test]
 fn a_rolling_restart_under_traffic_loses_no_session_and_no_message() {
-    for durability in ["memory", "local"] {
-        let mut nodes = cluster(3, durability);
-        let ids: Vec<String> = (0..6).map(|n| format!("device{n}")).collect();
-        ids.iter().zip(nodes.iter().cycle()).for_each(|(id, node)| leave_session(node, id));
-        let mut sent = Vec::new();
-        for at in 0..3 {
-            // In the later rounds this is the node that has just started.
-            let mut publisher = nodes[(at + 2) % 3].client("publisher");
-            let has_stopped = AtomicBool::new(false);
-            std::thread::scope(|scope| {
-                scope.spawn(|| {
-                    for n in (0..300).take_while(|_| !has_stopped.load(Ordering::Relaxed)) {
-                        publisher.publish("t", &format!("{at}.{n}"), 2);
-                        sent.push(format!("t {at}.{n}"));
-                        // The wait spreads the messages over the stop.
-                        assert_eq!(publisher.packet_within(LIMIT / 12_500), None);
-                    }
-                });
-                nodes[at].stop();
-                has_stopped.store(true, Ordering::Relaxed);
+    let mut nodes = cluster(3, "memory");
+    let ids: Vec<String> = (0..6).map(|n| format!("device{n}")).collect();
+    ids.iter().zip(nodes.iter().cycle()).for_each(|(id, node)| leave_session(node, id));
+    let mut sent = Vec::new();
+    for at in 0..3 {
+        // In the later rounds this is the node that has just started.
+        let mut publisher = nodes[(at + 2) % 3].client("publisher");
+        let has_stopped = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                for n in (0..300).take_while(|_| !has_stopped.load(Ordering::Relaxed)) {
+                    publisher.publish("t", &format!("{at}.{n}"), 2);
+                    sent.push(format!("t {at}.{n}"));
+                    // The wait spreads the messages over the stop.
+                    assert_eq!(publisher.packet_within(LIMIT / 12_500), None);
+                }
             });
-            nodes[at].logs("the node has handed over");
-            nodes[at].start();
-            assert_eq!(
-                nodes[at].ctl(&["clients", "list"]).ok().matches("device").count(),
-                0,
-                "a stale session is back"
-            );
-        }
-        nodes[1].client("publisher").publish("t", "last", 2);
-        for id in &ids {
-            assert_eq!(resume(&nodes[2], id), sent, "{durability} {id}");
-        }
+            nodes[at].stop();
+            has_stopped.store(true, Ordering::Relaxed);
+        });
+        nodes[at].logs("the node has handed over");
+        nodes[at].start();
+        assert_eq!(nodes[at].ctl(&["clients", "list"]).ok().matches("device").count(), 0, "a stale session is back");
+    }
+    nodes[1].client("publisher").publish("t", "last", 2);
+    for id in &ids {
+        assert_eq!(resume(&nodes[2], id), sent, "{id}");
     }
 }
 
@@ -142,9 +136,11 @@ fn all_nodes_stop_together_without_waiting_for_each_other_and_keep_their_session
         node.set("mqtt.session_durability", "local");
         node.set("node.stop_timeout", "1h");
     });
+    crate::quorum::is_healthy(&nodes);
     nodes.iter().for_each(|node| leave_session(node, &node.name));
     stop_together(&mut nodes);
-    nodes.iter_mut().for_each(|node| _ = node.start());
+    std::thread::scope(|scope| nodes.iter_mut().for_each(|node| _ = scope.spawn(move || node.start().pid())));
+    crate::quorum::is_healthy(&nodes);
     nodes[2].client("publisher").publish("t", "last", 1);
     nodes.iter().for_each(|node| assert!(resume(&nodes[2], &node.name).is_empty()));
 }

@@ -84,7 +84,7 @@ fn messages_of_all_sizes_in_pieces_of_all_sizes_arrive_unchanged_on_each_transpo
 
 #[test]
 fn they_cross_nodes_to_persistent_sessions_of_each_durability_in_spite_of_a_rate_limit() {
-    for durability in ["memory", "local", "quorum"] {
+    for durability in ["memory", "quorum"] {
         let nodes = cluster_with(2, |node| {
             node.set("mqtt.session_durability", durability);
             node.set("zone.external.rate_limit.conn_bytes_in", "2MB,1s");

@@ -12,6 +12,7 @@ mod dividing;
 mod events;
 mod failures;
 mod limits;
+mod log_migration;
 mod majority;
 mod members;
 mod merging;

@@ -28,7 +28,7 @@ fn has_dropped_wills(node: &Node, count: u32) {
 
 #[test]
 fn a_ban_withholds_wills_and_waiting_messages_on_all_nodes() {
-    for durability in ["quorum", "local", "memory"] {
+    for durability in ["quorum", "memory"] {
         let nodes = cluster_with(2, |node| {
             node.set("mqtt.session_durability", durability);
             node.set("recheck_publishers", "on");

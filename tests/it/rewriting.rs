@@ -84,7 +84,7 @@ fn a_reload_replaces_the_rules_unless_they_are_invalid() {
 
 #[test]
 fn sessions_of_each_durability_keep_their_subscriptions_and_have_their_wills_rewritten() {
-    for durability in ["memory", "local", "quorum"] {
+    for durability in ["memory", "quorum"] {
         let node = started(durability);
         let connect = |id| node.connect(id).keep().expiry(600);
         let mut office = node.client("office");

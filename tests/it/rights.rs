@@ -177,7 +177,7 @@ fn the_rule_of_a_tenant_closes_that_tenant_until_it_is_deleted() {
 
 #[test]
 fn a_session_that_a_default_denies_keeps_its_subscriptions_and_messages() {
-    for durability in ["memory", "local", "quorum"] {
+    for durability in ["memory", "quorum"] {
         let nodes = cluster_with(2, |node| {
             remove_lines(node, "acl_nomatch");
             node.set("mqtt.session_durability", durability);
@@ -223,20 +223,18 @@ fn a_session_that_a_default_denies_keeps_its_subscriptions_and_messages() {
 
 #[test]
 fn a_stored_session_remembers_the_acl_of_its_last_login() {
-    for durability in ["local", "quorum"] {
-        let mut node = with_users(&format!("mqtt.session_durability = {durability}\nacl_nomatch = allow"));
-        ctl(&node, "acl add _all other pubsub allow").ok();
-        persistent(&node, "ann").open().subscribe("news", 1);
-        node.stop();
-        remove_lines(&node, "acl_nomatch");
-        client(node.start(), "boss").publish("news", "waits", 1);
-        assert_eq!(persistent(&node, "ann").refused(), NOT_AUTHORIZED);
-        ctl(&node, "acl add _all news sub allow").ok();
-        assert_eq!(persistent(&node, "ann").open().message().text(), "waits");
-        node.stop();
-        ctl(node.start(), "acl del _all news").ok();
-        persistent(&node, "ann").open().ping();
-    }
+    let mut node = with_users("acl_nomatch = allow");
+    ctl(&node, "acl add _all other pubsub allow").ok();
+    persistent(&node, "ann").open().subscribe("news", 1);
+    node.stop();
+    remove_lines(&node, "acl_nomatch");
+    client(node.start(), "boss").publish("news", "waits", 1);
+    assert_eq!(persistent(&node, "ann").refused(), NOT_AUTHORIZED);
+    ctl(&node, "acl add _all news sub allow").ok();
+    assert_eq!(persistent(&node, "ann").open().message().text(), "waits");
+    node.stop();
+    ctl(node.start(), "acl del _all news").ok();
+    persistent(&node, "ann").open().ping();
 }
 
 #[test]

@@ -61,7 +61,7 @@ fn events_of_clients_have_the_facts_of_their_packets() {
 
 #[test]
 fn a_queued_message_keeps_its_id_and_its_publisher_with_each_durability() {
-    for durability in ["memory", "local", "quorum"] {
+    for durability in ["memory", "quorum"] {
         let mut node = Node::new();
         node.set("mqtt.session_durability", durability);
         node.set("zone.external.max_mqueue_len", "1");

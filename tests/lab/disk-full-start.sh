@@ -19,7 +19,7 @@ fill() {
 }
 device() { on s1 mosquitto_sub -h "$(mqtt_host)" -i device -c -q 1 -t t "$@"; }
 
-for durability in memory local quorum; do
+for durability in memory quorum; do
 	echo "-- $durability"
 	rm -rf "${disk:?}"/* "$DIR/s1"
 	node s1 emqx@s1.emqx.io mqtt.session_durability=$durability node.data_dir="$disk/data" log.dir="$disk/log"

@@ -14,7 +14,7 @@ for release in $releases; do
 		start_all s1
 		check_retained s1
 		check_delayed
-		[[ $modes != local:quorum ]] || comes_to_say "6 replicated sessions" ctl s1 durable status
+		[[ $modes != local:* ]] || comes_to_say "6 replicated sessions" ctl s1 durable status
 		crash_all s1
 		start_all s1
 		check_retained s1

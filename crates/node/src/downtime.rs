@@ -28,4 +28,3 @@ pub fn unconfirmed_downtime_ms(data_dir: &Path, clock: &Clock) -> u64 {
     let [unix, boot, ms] = numbers[..] else { return 0 };
     clock.steady_epoch().0.saturating_sub(unix).saturating_sub(host_uptime().since(Uptime { boot, ms }))
 }
-

@@ -116,4 +116,4 @@ macro_rules! in_modes {
         }
     )*};
 }
-in_modes!(memory, local, quorum);
+in_modes!(memory, quorum);

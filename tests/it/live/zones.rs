@@ -101,7 +101,7 @@ fn a_replicated_session_takes_a_queue_limit_unless_its_client_is_connected() {
 
 #[test]
 fn new_priorities_keep_the_order_of_a_topic() {
-    let node = started("mqtt.session_durability = local\nzone.external.mqueue_priorities = t=1");
+    let node = started("mqtt.session_durability = memory\nzone.external.mqueue_priorities = t=1");
     let mut source = node.client("source");
     leave(&node, "absent", "t");
     source.publish_burst("t", 1..=3);

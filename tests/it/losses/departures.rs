@@ -40,7 +40,7 @@ fn a_removed_node_hands_over_what_it_can() {
 fn the_messages_for_a_lost_node_are_named_by_its_removal() {
     for autoclean in ["5m", "8s"] {
         let nodes = cluster_with(2, |node| {
-            node.set("mqtt.session_durability", "local");
+            node.set("mqtt.session_durability", "memory");
             node.set("cluster.autoclean", autoclean);
         });
         let (stays, goes) = (&nodes[0], &nodes[1]);

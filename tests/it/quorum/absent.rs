@@ -44,25 +44,23 @@ fn a_selection_of_absent_sessions_ends_after_a_dry_run() {
 
 #[test]
 fn a_lowered_limit_and_expiry_reach_absent_sessions_at_once_and_after_a_restart() {
-    for durability in ["quorum", "local"] {
-        let mut nodes = cluster_with(1, |node| node.set("mqtt.session_durability", durability));
-        let node = &mut nodes[0];
-        absent(node, "own-expiry", "t", 1);
-        let leave = |node: &Node| node.connect("zone-expiry").level(Level::V311).keep().open().close();
-        leave(node);
-        node.ctl(&["conf", "set", "zone.external.max_mqueue_len", "2"]).ok();
-        until("the session has the limit", || node.json(&["clients", "show", "own-expiry"])["max_mqueue"] == 2);
-        publish(node, 1..=5);
-        node.ctl(&["conf", "set", "zone.external.session_expiry_interval", "1s"]).has("end at once").ok();
-        until("one session ends", || listed(node, &[]) == ["own-expiry"]);
-        node.ctl(&["conf", "unset", "zone.external.session_expiry_interval"]).ok();
+    let mut nodes = cluster_with(1, |node| node.set("mqtt.session_durability", "quorum"));
+    let node = &mut nodes[0];
+    absent(node, "own-expiry", "t", 1);
+    let leave = |node: &Node| node.connect("zone-expiry").level(Level::V311).keep().open().close();
+    leave(node);
+    node.ctl(&["conf", "set", "zone.external.max_mqueue_len", "2"]).ok();
+    until("the session has the limit", || node.json(&["clients", "show", "own-expiry"])["max_mqueue"] == 2);
+    publish(node, 1..=5);
+    node.ctl(&["conf", "set", "zone.external.session_expiry_interval", "1s"]).has("end at once").ok();
+    until("one session ends", || listed(node, &[]) == ["own-expiry"]);
+    node.ctl(&["conf", "unset", "zone.external.session_expiry_interval"]).ok();
 
-        leave(node);
-        until("both are absent", || listed(node, &[]).len() == 2);
-        node.stop();
-        node.set("zone.external.session_expiry_interval", "1s");
-        node.start();
-        until("that session ends again", || listed(node, &[]) == ["own-expiry"]);
-        assert_eq!(resumed(node, "own-expiry").message().text(), "4");
-    }
+    leave(node);
+    until("both are absent", || listed(node, &[]).len() == 2);
+    node.stop();
+    node.set("zone.external.session_expiry_interval", "1s");
+    node.start();
+    until("that session ends again", || listed(node, &[]) == ["own-expiry"]);
+    assert_eq!(resumed(node, "own-expiry").message().text(), "4");
 }

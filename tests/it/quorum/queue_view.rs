@@ -125,15 +125,13 @@ fn follow_a_queue(nodes: &[Node]) {
 }
 
 #[test]
-fn a_queue_in_memory_or_on_one_disk_is_read_from_each_node() {
-    for durability in ["memory", "local"] {
-        let mut nodes = cluster_with(2, |node| node.set("mqtt.session_durability", durability));
-        follow_a_queue(&nodes);
-        assert_eq!(answer(&nodes[0], "clients/nobody/mqueue")["code"], 112);
-        nodes[1].kill();
-        let refusal = answer(&nodes[0], QUEUED).to_string();
-        assert!(refusal.contains(&format!("{} does not answer", nodes[1].name)), "{refusal}");
-    }
+fn a_queue_in_memory_is_read_from_each_node() {
+    let mut nodes = cluster_with(2, |node| node.set("mqtt.session_durability", "memory"));
+    follow_a_queue(&nodes);
+    assert_eq!(answer(&nodes[0], "clients/nobody/mqueue")["code"], 112);
+    nodes[1].kill();
+    let refusal = answer(&nodes[0], QUEUED).to_string();
+    assert!(refusal.contains(&format!("{} does not answer", nodes[1].name)), "{refusal}");
 }
 
 #[test]

@@ -82,7 +82,7 @@ fn a_node_that_starts_above_its_limit_makes_no_leader_drop_messages() {
 }
 
 #[test]
-fn a_node_that_starts_above_its_limit_evicts_no_local_session() {
+fn a_node_that_starts_above_its_limit_evicts_no_stored_session() {
     let mut node = Node::new();
     node.set("mqtt.session_durability", "local");
     undivided(&node);
@@ -92,7 +92,7 @@ fn a_node_that_starts_above_its_limit_evicts_no_local_session() {
     (0..200).for_each(|_| publisher.publish("t", &payload, 1));
     node.stop();
     node.set("node.max_memory", "32MB");
-    node.start().logs(" evicted");
+    node.start();
     let mut client = resumed(&node, "device");
     (0..200).for_each(|_| assert_eq!(client.message().payload.len(), payload.len()));
 }

@@ -16,7 +16,6 @@ fn no_session_of_local_expires_because_its_node_starts_with_its_clock_ahead() {
     node.start();
     absent(&node, "device", "t", 1);
     publish(&node, 1..=3);
-    until("the node has noted its clocks", || node.root.join("data/last-run").exists());
     with_clock_ahead(&mut node);
     for _ in 0..2 {
         node.stop();

@@ -28,7 +28,7 @@ fn the_data_of_a_node_with_sessions_in_memory_opens() {
 fn sessions_on_disk_open_whole_and_survive_the_next_crash() {
     for (written_with, durability) in [("local", "local"), ("local", "quorum"), ("quorum", "quorum")] {
         let mut node = upgraded(written_with, durability);
-        until("the log has the sessions", || durability == "local" || replica(&node)["queued"] == 8);
+        until("the log has the sessions", || replica(&node)["queued"] == 8);
         assert!(!has_alarm(&node, "sessions_recovered"));
         publish(&node, 5..=6);
         node.kill();

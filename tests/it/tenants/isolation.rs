@@ -138,7 +138,7 @@ fn no_name_leads_an_ordinary_client_into_a_tenant() {
 
 #[test]
 fn an_ordinary_client_inherits_nothing_of_tenants_with_the_session_of_a_platform_client() {
-    for durability in ["quorum", "local", "memory"] {
+    for durability in ["quorum", "memory"] {
         let nodes = two_tenants(2, &format!("mqtt.session_durability = {durability}\nmqtt.session_owner = any"));
         let mut ann = device(&nodes[0], "ann", "d").open();
         for (case, node) in nodes.iter().chain(&nodes).enumerate() {
@@ -161,7 +161,7 @@ fn an_ordinary_client_inherits_nothing_of_tenants_with_the_session_of_a_platform
 
 #[test]
 fn assigned_subscriptions_of_a_tenant_outlast_checks_and_a_restart() {
-    for (durability, check) in [("quorum", "subscribe"), ("quorum", "both"), ("local", "both")] {
+    for (durability, check) in [("quorum", "subscribe"), ("quorum", "both"), ("memory", "both")] {
         let mut nodes =
             two_tenants(1, &format!("mqtt.session_durability = {durability}\nzone.external.acl_read_check = {check}"));
         let node = &mut nodes[0];

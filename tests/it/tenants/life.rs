@@ -228,29 +228,27 @@ fn a_deletion_removes_all_data_and_wills_and_spares_the_neighbour() {
 
 #[test]
 fn a_deletion_waits_for_an_absent_node_and_survives_a_crash_of_all() {
-    for mode in ["quorum", "local"] {
-        let mut nodes = cluster_with(3, |node| {
-            close(node);
-            node.set("mqtt.session_durability", mode);
-        });
-        populate(&nodes, "acme");
-        let _client = device(&nodes[2], "acme", "c").expiry(3_600).will("will", "gone", 1, true).open();
-        nodes[2].kill();
-        nodes[0].sees(&[&nodes[0], &nodes[1]], &[&nodes[2]]);
-        ctl(&nodes[0], "tenants delete acme --yes").has("locked out").has(&nodes[2].name).ok();
-        for command in ["tenants add acme", "tenants resume acme"] {
-            ctl(&nodes[1], command).has("is being deleted").fails();
+    let mut nodes = cluster_with(3, |node| {
+        close(node);
+        node.set("mqtt.session_durability", "quorum");
+    });
+    populate(&nodes, "acme");
+    let _client = device(&nodes[2], "acme", "c").expiry(3_600).will("will", "gone", 1, true).open();
+    nodes[2].kill();
+    nodes[0].sees(&[&nodes[0], &nodes[1]], &[&nodes[2]]);
+    ctl(&nodes[0], "tenants delete acme --yes").has("locked out").has(&nodes[2].name).ok();
+    for command in ["tenants add acme", "tenants resume acme"] {
+        ctl(&nodes[1], command).has("is being deleted").fails();
+    }
+    nodes[..2].iter_mut().for_each(Node::kill);
+    std::thread::scope(|scope| {
+        for node in &mut nodes {
+            scope.spawn(move || node.start().pid());
         }
-        nodes[..2].iter_mut().for_each(Node::kill);
-        std::thread::scope(|scope| {
-            for node in &mut nodes {
-                scope.spawn(move || node.start().pid());
-            }
-        });
-        for node in &nodes {
-            await_deletion(node, "acme");
-            assert_eq!(lists_with_acme(node), [""; 0], "{mode}");
-        }
+    });
+    for node in &nodes {
+        await_deletion(node, "acme");
+        assert_eq!(lists_with_acme(node), [""; 0]);
     }
 }
 

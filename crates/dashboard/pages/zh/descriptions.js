@@ -158,8 +158,8 @@ export const descriptions = {
   "Allows clients to publish retained messages.": "允许客户端发布保留消息。",
   "Allows subscriptions with wildcards.": "允许通配符订阅。",
   "Allows shared subscriptions (`$share/…`, `$queue/…`).": "允许共享订阅（`$share/…`、`$queue/…`）。",
-  "Where sessions are that outlive their connection: in `memory`; on the disk of their node too (`local`), which has them again after a crash; or on the disks of the cluster (`quorum`), so that they survive their node. A message for them is acknowledged when it is there.":
-    "持久会话的存放位置：内存（`memory`）；同时存于本节点磁盘（`local`），崩溃后可恢复；或集群的多个磁盘（`quorum`），节点丢失后仍在。消息存入该处后才被确认。",
+  "Where sessions are that outlive their connection: in `memory`, or on the disks of the cluster (`quorum`), so that they survive their node. A message for them is acknowledged when it is there. `local` is an older word, and means `quorum`.":
+    "持久会话的存放位置：内存（`memory`），或集群的多个磁盘（`quorum`），节点丢失后仍在。消息存入该处后才被确认。`local` 是旧写法，等同于 `quorum`。",
   "Time that a client waits for a quorum of disks. After that it is refused with 0x97, or its connection ends, so that it tries again. `auto` is 5 s without a quorum, 30 s for a stalled disk or an election, and as long as one of two nodes needs to go on alone.":
     "客户端等待多数派落盘的时间。超时后以 0x97 拒绝，或断开连接，使其重试。`auto` 表示：没有多数派时等待 5 秒，磁盘停顿或选举时等待 30 秒，双节点之一即将独自继续时则一直等到那时。",
   "Allows exclusive subscriptions (`$exclusive/…`): only one client of the cluster can have such a filter at a time.":

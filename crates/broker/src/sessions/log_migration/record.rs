@@ -111,4 +111,3 @@ impl LogEntryWriter {
         next
     }
 }
-
