@@ -75,7 +75,7 @@ impl SessionLogs {
             match key {
                 Some(SessionLogKey { run, shard: COMPLETE, .. }) => complete = run,
                 Some(SessionLogKey { run, shard: FINISHED, .. }) => {
-                    finished.entry(run).or_default().push(codec::decode(&value).unwrap_or_default())
+                    finished.entry(run).or_default().push(codec::take(&mut &value[..]).unwrap_or_default())
                 }
                 Some(SessionLogKey { run, shard, .. }) => {
                     damaged += u32::from(!logs.entry((run, shard)).or_default().apply(&value))

@@ -32,7 +32,7 @@ use super::frame_batch::FrameBatch;
 use super::history::{ConnectionHistory, PastEvent, PastEventKind};
 use super::lanes::Lanes;
 use super::latency::LatencyMeter;
-use super::message::{BufferPoolPolicy, ShardCommand, ShardHandle, ShardInput, ShardMessage, ShardNotification};
+use super::message::{BufferPoolPolicy, ShardCommand, ShardHandle, ShardMessage, ShardNotification};
 use super::metering::Metering;
 use super::observers::Observers;
 use super::output::{InputPause, Outputs};

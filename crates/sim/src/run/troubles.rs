@@ -97,11 +97,6 @@ impl Troubles {
         Troubles { hosts: vec![host; hosts], ..Troubles::default() }
     }
 
-    /// True if any node has crashed or was wiped in that time.
-    pub fn has_loss(&self, from: u64, to: u64) -> bool {
-        self.hosts.iter().any(|host| host.lost.during(from, to))
-    }
-
     /// The largest difference between the offsets that the wall clocks of these hosts have had since that time.
     pub fn clock_spread(&self, world: &World, hosts: impl Iterator<Item = usize> + Clone, since: u64) -> u64 {
         let skews = hosts.flat_map(|n| {
