@@ -1,6 +1,6 @@
 //! Resumes connections and batches after a review, in which an external hook inspects their messages (ADR 0040).
 
-use broker::{ConnId, ConnectionEffects as _, PostponedMessage, ReviewResult};
+use broker::{ConnId, PostponedMessage, ReviewResult};
 use mqtt::{Message, Now};
 use tokio::sync::oneshot;
 
