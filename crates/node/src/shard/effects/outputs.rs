@@ -63,11 +63,6 @@ impl ShardEffects {
         self.mark_dirty(ConnId(at));
     }
 
-    /// Schedules the output of a connection to be written at the end of this loop iteration.
-    pub(in crate::shard) fn send_output(&mut self, conn: ConnId) {
-        self.mark_dirty(conn);
-    }
-
     /// Ends a connection whose client has not logged in.
     pub(in crate::shard) fn refuse(&mut self, conn: ConnId, reason: mqtt::Reason) {
         self.mark_dirty(conn).ended = Some(ConnectionEndCause::Refused(reason));
