@@ -18,7 +18,7 @@ const CALLING_FILES = {
   "broker::Shard": 7,
   "replica::Sessions": 7,
   "cluster::Machine": 15,
-  "node::Worker": 18,
+  "node::Worker": 16,
   "sim::World": 9,
   "*": 6,
 };

@@ -19,7 +19,7 @@
 //! | 3, 6 | waits until step 6 is done | that node has to ask the new one | the session stays here |
 //! | 4, 5 | takes over, as on one node | that node gets the session after step 7 | step 7 without late messages |
 //!
-//! A session that belongs in the Raft log moves there between the steps 4 and 5, while its client waits (`quorum/adopt.rs`).
+//! A session that belongs in the Raft log moves there between the steps 4 and 5, while its client waits (`quorum/adopt/arrival.rs`).
 //!
 //! `give.rs` has steps 3 and 6. `merge.rs` handles a client that has a session on both nodes, `peers.rs` has the inputs
 //! from other nodes, and `snapshot.rs` serializes and restores a session. `push.rs` begins a handoff without a client.
@@ -54,7 +54,7 @@ use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::sessions::claims::claim;
 use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
 use crate::sessions::handoff::registry::ClaimRegistry;
-use crate::sessions::quorum::adopt::fits_adoption_requests;
+use crate::sessions::quorum::adopt::requests::fits_adoption_requests;
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep, FetchingSession, LeavingStep, Transit};
 use crate::{Directory, Effects, RouteSyncScope, Shard};

@@ -16,7 +16,7 @@ use replica::LogPosition;
 use crate::clients::client::{Client, State};
 use crate::clients::will::WillPermission;
 use crate::sessions::claims::claim;
-use crate::sessions::quorum::adopt::fits_adoption_requests;
+use crate::sessions::quorum::adopt::requests::fits_adoption_requests;
 use crate::{Effects, Shard};
 
 pub use imported::ImportedSession;

@@ -1,4 +1,4 @@
-//! Calls for changes of a session. Those of a replicated session go to the Raft log, and their answers wait for it.
+//! Calls for changes of a session. The Raft log gets those of a replicated session, and their answers wait for it.
 
 use model::Settings;
 use model::access::SessionRights;

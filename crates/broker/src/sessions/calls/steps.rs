@@ -41,6 +41,18 @@ impl Shard {
         }
     }
 
+    /// All nodes have applied step 1 of an adoption, and the messages that have bypassed the Raft log have reached this node.
+    fn on_adoption_routed(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
+        let Some(adopting) = self.clients.adopting_state(slot, serial) else { return };
+        adopting.is_routed = true;
+        match self.clients[slot].arriving.as_ref().map(|arriving| arriving.request) {
+            Some(request) => {
+                self.after_routes_synced(RouteSyncScope::Handoff, SessionStep::Settle { slot, request }, now, fx)
+            }
+            None => self.clients.schedule_adoption_flush(slot, now),
+        }
+    }
+
     /// Step 5 of a handoff: tells the old node that all nodes know the new routes.
     fn announce_settled(&mut self, slot: u32, request: u64, now: Now, fx: &mut impl Effects) {
         // A stopping node does not confirm the handoff, so that the old node keeps the session.

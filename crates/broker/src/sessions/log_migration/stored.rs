@@ -13,7 +13,7 @@ use crate::ClientInfo;
 use crate::clients::mailbox::QueuedMessage;
 use crate::sessions::handoff::migration::MovingSession;
 use crate::sessions::header::SessionHeader;
-use crate::sessions::quorum::adopt::PART_BYTES;
+use crate::sessions::quorum::adopt::requests::PART_BYTES;
 
 /// A session that was stored.
 #[derive(Debug, Default)]

@@ -3,39 +3,27 @@
 //! 1. The Raft log gets its subscriptions. Meanwhile its mailbox takes messages as before, and a CONNECT waits.
 //! 2. When all nodes send its messages to the Raft log, and the earlier ones are here, the Raft log gets the rest of the session.
 //!    It removes the copies that it has queued meanwhile. A flush first brings in those that are still on their way.
-//!
-//! A session that arrives from another node goes to the Raft log whole in step 1, because that node may have it on disk and deletes it
-//! after the handoff (ADR 0186). The handoff is confirmed after the commit, and step 2 waits for its late messages.
 
-use std::collections::BTreeMap;
+mod arrival;
+pub(in crate::sessions) mod requests;
 
-use model::ending::NEVER;
+use model::ConnectionEndCause;
 use model::timing::replica::LAG_MS;
-use model::timing::shard::{RESTORE_SETTLE_MS, SHARD_HOP_MS};
-use model::{ConnectionEndCause, Options};
-use mqtt::session::InflightEntry;
+use model::timing::shard::SHARD_HOP_MS;
 use mqtt::{Now, Reason};
-use replica::request::{self, AdoptedSession, CheckedMessageBytes, Request, SessionParameters, Subscription};
+use replica::request::Request;
 
-use crate::clients::client::{Client, State};
-use crate::clients::mailbox::QueuedMessage;
+use self::requests::{adopted_terms, fits_adoption_requests};
+use crate::clients::client::State;
 use crate::clients::pending_conn::WaitingConn;
-use crate::routing::subscriptions::Subscriptions;
-use crate::sessions::claims::claim;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::qos0::state::FlushWaiter;
 use crate::sessions::quorum::wait::AfterCommit;
-use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{AdoptingSession, Transit};
-use crate::{Directory, Effects, RouteSyncScope, Shard};
+use crate::{Directory, Effects, Shard};
 
 /// Number of client slots that one periodic sweep examines for sessions to move into the Raft log: 10,000 per second.
 const SLOTS_A_SWEEP: u32 = 500;
-/// Size at which a request that moves queued messages into the Raft log is full.
-pub(in crate::sessions) const PART_BYTES: usize = 4 << 20;
-/// Bytes by which a request may exceed `PART_BYTES`: the first request also has the inflight window, and no message is
-/// split.
-const EXCESS_BYTES_MAX: usize = 12 << 20;
 
 impl Shard {
     /// Moves all persistent sessions into the Raft log from now on, whatever their zones say. Returns how many are not there
@@ -94,41 +82,6 @@ impl Shard {
         self.sessions.outbox.wait_for_log(group, slot, serial, AfterCommit::Adopt, now, &self.clients);
     }
 
-    /// Step 1 for a session that has just arrived from another node.
-    pub(in crate::sessions) fn adopt_on_arrival(
-        &mut self,
-        slot: u32,
-        waiting: Option<WaitingConn>,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        // The will is not published: the client is back before its delay has passed. [MQTT-3.1.3-9]
-        self.clients[slot].will.take_if(|_| waiting.is_some());
-        let Some(serial) = self.clients.begin_adopting(slot, waiting, now) else { return };
-        if !self.send_session_to_log(slot, now, fx) {
-            return self.give_up_adopting(slot, serial, now, fx);
-        }
-        let of_groups = self.clients[slot].mailbox.extract(|queued| queued.group != 0);
-        if let Some(adopting) = self.clients.adopting_state(slot, serial) {
-            adopting.sent_ahead = Some(of_groups);
-        }
-        let group = self.sessions.outbox.group_of(&self.clients[slot].id);
-        self.sessions.outbox.wait_for_log(group, slot, serial, AfterCommit::Adopt, now, &self.clients);
-        self.clients.arm_timer(slot);
-    }
-
-    /// All nodes have applied step 1, and the messages that have bypassed the Raft log have reached this node.
-    pub(in crate::sessions) fn on_adoption_routed(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
-        let Some(adopting) = self.clients.adopting_state(slot, serial) else { return };
-        adopting.is_routed = true;
-        match self.clients[slot].arriving.as_ref().map(|arriving| arriving.request) {
-            Some(request) => {
-                self.after_routes_synced(RouteSyncScope::Handoff, SessionStep::Settle { slot, request }, now, fx)
-            }
-            None => self.clients.schedule_adoption_flush(slot, now),
-        }
-    }
-
     /// The mailbox has all messages that have bypassed the Raft log.
     pub(in crate::sessions) fn flush_for_adoption(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let group = self.sessions.outbox.group_of(&self.clients[slot].id);
@@ -166,42 +119,6 @@ impl Shard {
         }
     }
 
-    /// Sends the will, the inflight window and the messages of a session. Returns false if the Raft log cannot take them.
-    fn send_session_to_log(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> bool {
-        let (will, subscriptions) =
-            (self.will_for_log(slot, now, fx), self.clients.subscriptions_for_log(slot, &self.subscriptions));
-        let (client, mut buffer) = (&self.clients[slot], Vec::new());
-        let Some(Transit::Adopting(adopting)) = client.state.transit() else { return false };
-        let group = self.sessions.outbox.group_of(&client.id);
-        if self.sessions.outbox.is_full(group.into()) || !fits_adoption_requests(client) {
-            return false;
-        }
-        let (inflight, terms) = (&adopting.kept.inflight, adopted_terms(client, &mut buffer, fx));
-        let delay = adopting.kept.will_at.map(|at| at.since(now).div_ceil(1_000) as u32);
-        let will = will.map(|will| request::Will { delay: delay.unwrap_or(will.delay), ..will });
-        // The Raft log recognizes a queued message that comes again, but would deliver an inflight one twice.
-        let unsent = inflight.entries().filter(|_| adopting.sent_ahead.is_none());
-        let (awaiting_rel, messages) = (inflight.awaiting_rel().to_vec(), unsent.map(adopted_inflight_entry).collect());
-        let mut first =
-            Some(AdoptedSession { terms, subscriptions: subscriptions.clone(), will, awaiting_rel, messages });
-        // Send the last part of the queue first, because the replica inserts each part before the queued messages.
-        for part in split_into_parts(&client.mailbox.iter().collect::<Vec<_>>()).into_iter().rev() {
-            let mut adopted = first.take().unwrap_or_else(|| {
-                self.sessions.outbox.close_batch(group);
-                let (subscriptions, (will, awaiting_rel, messages)) = (subscriptions.clone(), Default::default());
-                AdoptedSession { terms, subscriptions, will, awaiting_rel, messages }
-            });
-            adopted
-                .messages
-                .extend(part.iter().map(|m| (0, Some(CheckedMessageBytes(m.message.as_bytes())), m.options, m.group)));
-            self.sessions.outbox.push_request(group, &Request::Adopt(Box::new(adopted)));
-        }
-        let outbox = &mut self.sessions.outbox;
-        let earlier = if outbox.has_uncommitted_adoption() { outbox.last_adoption } else { Default::default() };
-        outbox.last_adoption = earlier.union(outbox.next_position(group.into()));
-        true
-    }
-
     /// Cancels the move of a session into the Raft log. The session stays in memory for now, or on the node from which it arrives.
     pub(super) fn give_up_adopting(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
         let Some(AdoptingSession { kept, waiting, asked, late, sent_ahead, .. }) =
@@ -213,11 +130,8 @@ impl Shard {
         if let Some(waiting) = waiting {
             self.reporter().refuse_waiting(waiting, Reason::ServerUnavailable, fx);
         }
-        if let Some(arriving) = self.clients[slot].arriving.take() {
-            self.sessions.remove_client(slot, &mut self.clients, &mut self.subscriptions, fx);
-            claim(&self.settings, &id, None, fx);
-            // The old node has got all other messages too.
-            arriving.held.iter().for_each(|queued| _ = self.return_message_to_group(queued, fx));
+        if self.clients[slot].arriving.is_some() {
+            self.abandon_arrival(slot, fx);
         } else {
             self.clients[slot].state = State::Disconnected(Box::new(kept));
             let messages = sent_ahead.into_iter().flatten().chain(late.into_iter().flatten());
@@ -263,13 +177,7 @@ impl Directory {
         self.arm_timer(slot);
     }
 
-    fn subscriptions_for_log(&self, slot: u32, subscriptions: &Subscriptions) -> Vec<Subscription> {
-        let client = &self[slot];
-        let markers = subscriptions.markers(slot, client).map(Subscription::from_marker);
-        client.subscriptions().iter().map(|own| subscriptions.subscription_for_log(slot, *own)).chain(markers).collect()
-    }
-
-    fn adopting_state(&mut self, slot: u32, serial: u64) -> Option<&mut AdoptingSession> {
+    pub(in crate::sessions) fn adopting_state(&mut self, slot: u32, serial: u64) -> Option<&mut AdoptingSession> {
         match self.get_mut(slot)?.state.transit_mut() {
             Some(Transit::Adopting(adopting)) if adopting.serial == serial => Some(adopting),
             _ => None,
@@ -277,47 +185,3 @@ impl Directory {
     }
 }
 
-/// The Raft log counts the expiry from the adoption, so it gets the rest of the interval.
-fn adopted_terms<'a>(client: &'a Client, buffer: &'a mut Vec<u8>, fx: &impl Effects) -> SessionParameters<'a> {
-    let mut terms = client.session_terms(buffer);
-    if let Some(Transit::Adopting(adopting)) = client.state.transit().filter(|_| client.expiry != NEVER) {
-        let left_ms = adopting.kept.left_of(client.expiry, fx.steady_epoch()).max(RESTORE_SETTLE_MS);
-        terms.rules.expiry = client.expiry.min(left_ms.div_ceil(1_000) as u32);
-    }
-    terms
-}
-
-pub(in crate::sessions) fn fits_adoption_requests(client: &Client) -> bool {
-    let largest = client.mailbox.iter().map(|queued| queued.message.as_bytes().len()).max();
-    client.kept_bytes() - client.mailbox.bytes() + largest.unwrap_or(0) <= EXCESS_BYTES_MAX
-}
-
-/// Splits a queue into one or more parts. Equal messages stay in the same part, or the Raft log would drop one as a
-/// duplicate.
-fn split_into_parts<'a>(queue: &'a [&'a QueuedMessage]) -> Vec<&'a [&'a QueuedMessage]> {
-    let last: BTreeMap<&[u8], usize> = queue.iter().map(|queued| queued.message.as_bytes()).zip(0..).collect();
-    let (mut parts, mut start, mut bytes, mut end) = (Vec::new(), 0, 0, 0);
-    for (n, queued) in queue.iter().enumerate() {
-        if bytes >= PART_BYTES && n > end {
-            parts.push(&queue[start..n]);
-            (start, bytes) = (n, 0);
-        }
-        bytes += queued.message.as_bytes().len();
-        end = end.max(last[queued.message.as_bytes()]);
-    }
-    parts.push(&queue[start..]);
-    parts
-}
-
-fn adopted_inflight_entry(entry: &InflightEntry) -> (u16, Option<CheckedMessageBytes<'_>>, u32, u32) {
-    let delivery = entry.options();
-    let identifier = delivery.subscription_ids.first().copied().unwrap_or(0);
-    let options =
-        Options { qos: delivery.qos as u8, no_local: false, retain_as_published: delivery.retain, identifier };
-    (
-        entry.packet_id(),
-        entry.message().map(|message| CheckedMessageBytes(message.as_bytes())),
-        options.pack(),
-        delivery.tag,
-    )
-}
