@@ -135,7 +135,7 @@ class FullDisk(Database):
         yield from super().convert()
         ballast, log = Path("node/data/ballast"), Path("node.log")
         brokers.run("fallocate", "-l", str(shutil.disk_usage("node/data").free - (1 << 20)), str(ballast))
-        with brokers.process(["node/bin/emqx", "foreground"], log, lambda _: "the start waits until the imported" in log.read_text()):
+        with brokers.process(["node/bin/emqx", "foreground"], log, lambda _: "the start waits until the stored" in log.read_text()):
             if " is running now!" in log.read_text():
                 yield "the node takes clients before it has stored their sessions"
         ballast.unlink()

@@ -5,7 +5,7 @@
 //!    It removes the copies that it has queued meanwhile. A flush first brings in those that are still on their way.
 
 mod arrival;
-pub(in crate::sessions) mod requests;
+pub mod requests;
 
 use model::ConnectionEndCause;
 use model::timing::replica::LAG_MS;
