@@ -104,7 +104,7 @@ impl control::Driver for ControlIo {
                 self.defer(move |world, host| world.dial_reverse_lane(host, node, name, lane))
             }
             Effect::ToShard(shard, input) => {
-                self.defer(move |world, host| world.tell_shard(host, shard, ShardMessage::Control(input)))
+                self.defer(move |world, host| world.tell_shard(host, world.shards, shard, ShardMessage::Control(input)))
             }
             Effect::SyncRecords => self.wants_sync = true,
             Effect::QueueRoute(change) => self.routes.push(change),

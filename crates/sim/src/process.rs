@@ -6,11 +6,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use broker::access::AllowAll;
-use broker::replica::Replicas;
-use broker::replica::SessionGroup;
+use broker::replica::{Replicas, SessionGroup};
 use broker::routing::routes::Destination;
 use broker::{Settings, Shard, ShardConfig};
 use cluster::{Identity, NodeName, Now, Origin, Records, Setup, Stamp};
+use consensus::NodeKey;
 use control::lifecycle::{StopOutcome, StopSettings};
 use control::wire_ids::{ACCESS, RETAINED, TABLES};
 use control::{Control, node_key};
@@ -23,7 +23,6 @@ use crate::journals::{DiskSpace, Journals};
 use crate::life::Life;
 use crate::memory::{Memory, MemoryGauge};
 use crate::replicated::{Replicated, Replication};
-use crate::retained::DiskRecord;
 use crate::rule::Rule;
 use crate::shard_io::{ShardEffects, ShardIo};
 
@@ -35,14 +34,6 @@ pub struct Disk {
     pub retained: BTreeMap<Vec<u8>, (Stamp, Option<Vec<u8>>)>,
     pub journals: Journals,
     pub delayed: DelayedStore,
-}
-
-impl Disk {
-    pub fn store(&mut self, records: Vec<DiskRecord>) {
-        for (key, stamp, value) in records {
-            self.retained.insert(key, (stamp, value));
-        }
-    }
 }
 
 /// A host with a node, which may be stopped.
@@ -122,6 +113,11 @@ impl Host {
 
     pub fn replicated_mut(&mut self) -> Option<&mut Replicated> {
         Some(&mut self.process.as_mut()?.replicated)
+    }
+
+    /// The name of its running node in the Raft log.
+    pub fn key(&self) -> Option<NodeKey> {
+        Some(NodeKey::from_uuid(self.process.as_ref()?.identity().id.0))
     }
 
     pub fn replicas(&self) -> Option<&Replicas> {

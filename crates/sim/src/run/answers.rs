@@ -192,7 +192,8 @@ impl Run<'_> {
         let is_on_its_own = |own: consensus::GroupReport| {
             own.voters.len() == 1 && (own.is_alone || own.role == consensus::Role::Leader)
         };
-        if self.plan.is_pair && self.metrics(host, SessionGroup::UNDIVIDED).is_some_and(|own| is_on_its_own(own.group))
+        if self.plan.is_pair
+            && self.world.metrics(host, SessionGroup::UNDIVIDED).is_some_and(|own| is_on_its_own(own.group))
         {
             self.history.forks.note_service(host);
         }

@@ -1,8 +1,8 @@
 //! The nodes of a run, as their operator sees them: their starts and ends, their joins, and their health.
 
-use broker::replica::{DivisionStage, Replica, ReplicaMetrics, SessionGroup};
+use broker::replica::{DivisionStage, Replica, SessionGroup};
 use cluster::{Command, NodeName};
-use consensus::{GroupReport, NodeKey, Role};
+use consensus::{GroupReport, Role};
 use rand::RngExt;
 
 use super::check::placement;
@@ -117,7 +117,8 @@ impl Run<'_> {
 
     /// True if a node is ready, has applied all entries, and knows of no move.
     pub(super) fn is_settled(&self, host: usize) -> bool {
-        let mut reports = self.participants(host).filter_map(|(group, _)| self.metrics(host, group)).map(|it| it.group);
+        let mut reports =
+            self.participants(host).filter_map(|(group, _)| self.world.metrics(host, group)).map(|it| it.group);
         let voters = self.member_counts(host).0.min(3);
         self.is_ready(host)
             && reports.all(|it| it.leader.is_some() && it.lag == 0 && it.moves.is_empty() && it.voters.len() == voters)
@@ -127,14 +128,10 @@ impl Run<'_> {
         self.world.hosts[host].replicas().into_iter().flat_map(|replicas| replicas.participants())
     }
 
-    pub(super) fn metrics(&self, host: usize, group: SessionGroup) -> Option<ReplicaMetrics> {
-        self.world.hosts[host].replicas()?.participant(group)?.metrics(self.world.log_clock(host))
-    }
-
     /// Tells for each session group whether a node knows its leader.
     pub(super) fn known_leaders(&self, host: usize) -> impl Iterator<Item = bool> {
         let groups = self.world.hosts[host].disk.journals.groups().iter();
-        groups.map(move |group| self.metrics(host, group).is_some_and(|metrics| metrics.group.leader.is_some()))
+        groups.map(move |group| self.world.metrics(host, group).is_some_and(|metrics| metrics.group.leader.is_some()))
     }
 
     pub(super) fn has_leaders(&self, host: usize) -> bool {
@@ -168,7 +165,8 @@ impl Run<'_> {
 
     /// True if all hosts follow one leader of the group, and as many vote as should.
     fn is_complete(&self, group: SessionGroup) -> bool {
-        let groups: Vec<_> = (0..self.plan.hosts).filter_map(|host| Some(self.metrics(host, group)?.group)).collect();
+        let groups: Vec<_> =
+            (0..self.plan.hosts).filter_map(|host| Some(self.world.metrics(host, group)?.group)).collect();
         let votes = groups.iter().filter(|group| matches!(group.role, Role::Leader | Role::Voter));
         let is_subgroup = |group: &GroupReport| {
             let is_same = (group.generation, group.term, &group.voters)
@@ -187,17 +185,14 @@ impl Run<'_> {
         (0..self.plan.hosts).filter(|other| placement::rack_of(self.world, *other) == rack).collect()
     }
 
-    pub(super) fn key_of(&self, host: usize) -> Option<NodeKey> {
-        Some(NodeKey::from_uuid(self.world.hosts[host].process.as_ref()?.identity().id.0))
-    }
-
     pub(super) fn log_replicas(&mut self) {
         for host in 0..self.plan.hosts {
             let (is_member, admits, stage) = (self.is_member(host), self.world.admits_clients(host), self.stage(host));
-            let key = self.key_of(host);
+            let key = self.world.hosts[host].key();
             self.world.log(|| format!("n{host}: {key:?}, member {is_member}, open {admits}, {stage:?}"));
             for group in self.world.hosts[host].disk.journals.groups().iter() {
                 let metrics = self
+                    .world
                     .metrics(host, group)
                     .map(|it| (it.queued, it.is_waiting, it.upstream, it.group, it.survey.oldest));
                 self.world

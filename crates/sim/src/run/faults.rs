@@ -86,7 +86,11 @@ impl Run<'_> {
             Fault::LoseRack => self.hosts_in_rack(n).into_iter().for_each(|n| self.cut_power(n)),
             Fault::KillUpstream => {
                 let upstream = self.participants(n).find_map(|(_, participant)| participant.upstream());
-                self.kill((0..count).find(|other| upstream.is_some() && self.key_of(*other) == upstream).unwrap_or(n));
+                self.kill(
+                    (0..count)
+                        .find(|other| upstream.is_some() && self.world.hosts[*other].key() == upstream)
+                        .unwrap_or(n),
+                );
             }
             Fault::Leave => {
                 self.is_outside[n] = true;
@@ -152,7 +156,7 @@ impl Run<'_> {
                 world.network.conditions = Conditions { delay, loss: [0, 20, 100][world.rng.random_range(0..3)] };
             }
             Fault::BreakLinks => {
-                world.break_streams_between(|a, b| a == n || b == n);
+                world.break_streams(|end| end.host == n);
                 self.troubles.frame_loss.note(world.now);
             }
             Fault::SlowNetwork => {

@@ -43,7 +43,7 @@ impl Run<'_> {
         }
         let lacks_room = |host: usize| {
             let mut reports =
-                self.participants(host).filter_map(|(group, _)| self.metrics(host, group)).map(|it| it.group);
+                self.participants(host).filter_map(|(group, _)| self.world.metrics(host, group)).map(|it| it.group);
             reports.any(|it| it.role == consensus::Role::Guest && it.unfit_snapshot.is_some())
         };
         let lacks_base = |host: &Host| {

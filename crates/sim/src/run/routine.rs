@@ -88,7 +88,7 @@ impl Run<'_> {
     /// True if a replica has missed the last entries before a stop, and its disk is too small for any snapshot.
     fn lacks_slack_for_snapshot(&self, host: usize) -> bool {
         let (journals, space) = (&self.world.hosts[host].disk.journals, &self.world.hosts[host].disk_space);
-        let is_unfit = |group| self.metrics(host, group).is_some_and(|it| it.group.unfit_snapshot.is_some());
+        let is_unfit = |group| self.world.metrics(host, group).is_some_and(|it| it.group.unfit_snapshot.is_some());
         space.size.is_some_and(|size| size < space.foreign_bytes + journals.bytes() + SNAPSHOT_SLACK_BYTES)
             && journals.groups().iter().any(is_unfit)
     }

@@ -125,7 +125,7 @@ impl Run<'_> {
         let is_copy = self.world.rng.random::<bool>() || self.is_divided();
         if !is_copy {
             let applied =
-                |run: &Self| run.metrics(restored, SessionGroup::UNDIVIDED).map(|metrics| metrics.group.applied);
+                |run: &Self| run.world.metrics(restored, SessionGroup::UNDIVIDED).map(|metrics| metrics.group.applied);
             let before = applied(self);
             self.run_until("the log grows", |run| applied(run) > before.map(|index| index + 8));
             self.run_for(500);
@@ -172,7 +172,7 @@ impl Run<'_> {
     /// The queue of a consumer that stays away reaches the limit of one node's memory or disk.
     fn run_short(&mut self, n: usize) {
         self.run_until("a message waits", |run| {
-            run.participants(n).any(|(group, _)| run.metrics(n, group).is_some_and(|metrics| metrics.queued > 0))
+            run.participants(n).any(|(group, _)| run.world.metrics(n, group).is_some_and(|metrics| metrics.queued > 0))
         });
         let short = [(Some((0, 0)), None), (None, Some(10))];
         for capacity in [short[self.world.rng.random_range(0..2)], (None, None)] {

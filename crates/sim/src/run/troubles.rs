@@ -191,11 +191,9 @@ impl Troubles {
     /// The faults decide whom a node reaches. The nodes only tell which of them vote and lead.
     fn update_quorums(&mut self, world: &World, group: SessionGroup) {
         let (hosts, now) = (0..world.hosts.len(), world.now);
-        let key_of = |host: &Host| Some(NodeKey::from_uuid(host.process.as_ref()?.identity().id.0));
-        let keys: Vec<_> = world.hosts.iter().map(key_of).collect();
+        let keys: Vec<_> = world.hosts.iter().map(Host::key).collect();
         let running = |key: &NodeKey| keys.iter().position(|other| *other == Some(*key));
-        let metrics = |n: usize| world.hosts[n].replicas()?.participant(group)?.metrics(world.log_clock(n));
-        let all: Vec<_> = hosts.clone().map(|n| metrics(n).unwrap_or_default()).collect();
+        let all: Vec<_> = hosts.clone().map(|n| world.metrics(n, group).unwrap_or_default()).collect();
         let voters = |n: usize| {
             all[n]
                 .group

@@ -7,7 +7,7 @@ use mqtt::packet::{Ack, AckKind};
 use mqtt::session::OutputBuffer;
 use mqtt::{Packet, Version};
 
-use super::{ClientStream, Event, EventKey, Report, World};
+use super::{ClientStream, Event, Report, World};
 use crate::flow::Flow;
 use crate::process::Worker;
 use crate::shard_io::Socket;
@@ -17,19 +17,7 @@ impl World {
     pub fn open(&mut self, host: usize, zone: Arc<Zone>, connect: impl FnOnce(u64) -> Vec<u8>) {
         self.last_id += 1;
         let (attempt, connect) = (self.last_id, connect(self.last_id));
-        let run = self.hosts[host].run;
-        let (greeting, last_arrival, unanswered, is_break_pending) = Default::default();
-        let stream = ClientStream {
-            zone,
-            host,
-            run,
-            shard: None,
-            greeting,
-            info: None,
-            last_arrival,
-            is_break_pending,
-            unanswered,
-        };
+        let stream = ClientStream { zone, host, run: self.hosts[host].run, ..ClientStream::default() };
         self.client_streams.insert(attempt, stream);
         if self.hosts[host].process.is_none() {
             return self.break_client_stream(attempt);
@@ -78,38 +66,26 @@ impl World {
     /// Breaks a client's connection. Bytes in flight are lost.
     pub fn break_client_stream(&mut self, attempt: u64) {
         let at = self.now + u64::from(!self.is_instant);
-        for key in self.events_of(attempt) {
-            self.events.remove(&key);
-        }
+        self.events.retain(|_, event| match **event {
+            Event::ToNode { attempt: of, .. } | Event::ToClient { attempt: of, .. } => of != attempt,
+            _ => true,
+        });
         self.client_streams.entry(attempt).and_modify(|stream| stream.is_break_pending = true);
         self.push(at, Event::ToNode { attempt, bytes: Vec::new(), end: true });
         self.push(at, Event::ToClient { attempt, bytes: Vec::new(), end: true });
     }
 
-    fn events_of(&self, attempt: u64) -> Vec<EventKey> {
-        let of = |event: &Event| match event {
-            Event::ToNode { attempt: of, .. } | Event::ToClient { attempt: of, .. } => *of == attempt,
-            _ => false,
-        };
-        self.events.iter().filter(|(_, event)| of(event)).map(|(key, _)| *key).collect()
-    }
-
     pub(super) fn node_receives(&mut self, attempt: u64, bytes: &[u8], end: bool) {
         let Some(stream) = self.client_streams.get_mut(&attempt) else { return };
         stream.is_break_pending &= !end;
-        let (host, stream) = (stream.host, &self.client_streams[&attempt]);
-        if !self.runs(host, stream.run) {
+        let ClientStream { host, run, shard, .. } = *stream;
+        if !self.runs(host, run) {
             return;
         }
-        let is_refused = stream.shard.is_none() && !self.admits_clients(host);
-        let Some(stream) = self.client_streams.get_mut(&attempt) else { return };
-        match stream.shard {
+        match shard {
             None if end => {}
-            None if is_refused => self.break_client_stream(attempt),
-            None => {
-                stream.greeting.extend_from_slice(bytes);
-                self.accept(attempt);
-            }
+            None if !self.admits_clients(host) => self.break_client_stream(attempt),
+            None => self.accept(attempt, bytes),
             Some(shard) => {
                 let Some((process, now)) = self.process(host) else { return };
                 let io = &mut process.workers[shard].io;
@@ -122,10 +98,8 @@ impl World {
                     }
                 }
                 if bytes.first() == Some(&(mqtt::packet::kind::PINGREQ << 4)) {
-                    let call =
-                        Box::new(move |world: &mut World, host| world.answer_waiting_pings(host, shard, attempt));
-                    let event = Event::Call { host, run: process.run, shard: Some(shard), call };
-                    self.push(self.now + broker::PING_WAIT_MS, event);
+                    let answer = move |world: &mut World, host| world.answer_waiting_pings(host, shard, attempt);
+                    self.call_at(self.now + broker::PING_WAIT_MS, host, Some(shard), answer);
                 }
                 self.notice_eof(host, shard, conn);
             }
@@ -156,10 +130,10 @@ impl World {
     }
 
     /// Decodes the CONNECT of a new connection, and passes the connection to the client's home shard.
-    fn accept(&mut self, attempt: u64) {
+    fn accept(&mut self, attempt: u64, greeting: &[u8]) {
         let Some(stream) = self.client_streams.get_mut(&attempt) else { return };
-        let (host, greeting) = (stream.host, std::mem::take(&mut stream.greeting));
-        let frame = mqtt::frame(&greeting, 1 << 20).expect("clients send packets").expect("in one piece");
+        let host = stream.host;
+        let frame = mqtt::frame(greeting, 1 << 20).expect("clients send packets").expect("in one piece");
         let Ok(connect) = mqtt::packet::Connect::decode(frame.body) else { unreachable!("the CONNECT is valid") };
         let (id, zone, info) = (connect.client_id, stream.zone.clone(), stream.info.take());
         let arrived_at = mqtt::Now(stream.last_arrival[0].min(self.now));

@@ -2,7 +2,7 @@
 
 use control::{Control, ShardNotification};
 
-use super::{Event, Handle, World};
+use super::{Handle, Input, World};
 use crate::control_io::ControlIo;
 use crate::shard_io::ShardMessage;
 
@@ -12,9 +12,15 @@ impl World {
         self.process(host).map(|(process, now)| process.control_input(now, input))
     }
 
-    pub(super) fn control_message(&mut self, host: usize, shard: usize, note: ShardNotification) {
-        self.log(|| format!("n{host}.{shard}: {note:?}"));
-        self.control(host, |control| control.handle_shard_notification(shard, note));
+    /// Sends the notifications of a shard to control.
+    pub(super) fn tell_control(&mut self, host: usize, shard: usize, notes: Vec<ShardNotification>) {
+        let at = self.queue_time(host, shard, self.shards);
+        self.call_at(at, host, None, move |world, host| {
+            for note in notes {
+                world.log(|| format!("n{host}.{shard}: {note:?}"));
+                world.control(host, |control| control.handle_shard_notification(shard, note));
+            }
+        });
     }
 
     /// Gives the control machine a turn if one is due, and executes its effects. Returns true if it was due.
@@ -43,30 +49,14 @@ impl World {
         true
     }
 
-    pub fn tell_shard(&mut self, host: usize, shard: usize, message: ShardMessage) {
-        let at = self.queue_time(host, self.shards, shard);
-        self.push(at, Event::ToShard { host, run: self.hosts[host].run, shard, message });
+    /// Sends a message from another thread of a node to a shard. Control has the number after the last shard.
+    pub fn tell_shard(&mut self, host: usize, from: usize, shard: usize, message: ShardMessage) {
+        let at = self.queue_time(host, from, shard);
+        self.push_input(at, host, Input::Shard(shard, message));
     }
 
     pub fn tell_shards(&mut self, host: usize, message: impl Fn() -> ShardMessage) {
-        (0..self.shards).for_each(|shard| self.tell_shard(host, shard, message()));
-    }
-
-    /// Returns node, filter and client id of the exclusive subscriptions of all shards.
-    pub fn exclusive_subscriptions(&self) -> Vec<(usize, String, String)> {
-        let mut all = Vec::new();
-        for (n, host) in self.hosts.iter().enumerate() {
-            for worker in host.process.iter().flat_map(|process| &process.workers) {
-                all.extend(
-                    worker
-                        .shard
-                        .subscriptions()
-                        .exclusive_holders(worker.shard.directory())
-                        .map(|(f, c)| (n, f.to_owned(), c.to_owned())),
-                );
-            }
-        }
-        all
+        (0..self.shards).for_each(|shard| self.tell_shard(host, self.shards, shard, message()));
     }
 }
 

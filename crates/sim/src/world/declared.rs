@@ -76,11 +76,7 @@ impl World {
         node.spawn(async move { keeper::keep(&log, &Declared(records)).await });
         node.clone().spawn(async move {
             let answer = |batch: Batch| {
-                let shard = usize::from(batch.id.shard);
-                node.tell_shard(shard, move |world, host| {
-                    let Some((process, now)) = world.process(host) else { return };
-                    process.shard_input(shard, now, |shard, _, fx| shard.on_stream_read(batch, fx));
-                });
+                node.send_input(batch.id.shard.into(), |shard, _, fx| shard.on_stream_read(batch, fx));
             };
             readers::serve(&node, demands, answer).await;
         });

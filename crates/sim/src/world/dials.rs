@@ -6,7 +6,7 @@ use cluster::bus::handshake::{ConnectionPurpose, Handshake, HandshakeIdentity, H
 use cluster::{Cause, DialId, Identity, LinkId, NodeId, NodeName};
 use rand::RngExt;
 
-use super::{Event, World};
+use super::World;
 use crate::lanes::LaneId;
 use crate::network::{End, Role};
 use crate::shard_io::ShardMessage;
@@ -74,7 +74,8 @@ impl World {
                 continue;
             };
             process.workers[shard].io.lanes.unread.insert(stream, Vec::new());
-            self.tell_shard(host, shard, ShardMessage::Lane(LaneId { peer, from }, other.incarnation, stream));
+            let message = ShardMessage::Lane(LaneId { peer, from }, other.incarnation, stream);
+            self.tell_shard(host, self.shards, shard, message);
         }
     }
 
@@ -93,8 +94,8 @@ impl World {
         pause: u64,
         then: impl FnOnce(&mut World, Result<Handshaken, Cause>) + 'static,
     ) {
-        let delay = pause + 2 * self.network.delay(&mut self.rng);
-        self.call_after(delay, host, move |world, host| world.send_syn(host, name, purpose, DIAL_LIMIT, then));
+        let at = self.now + pause + 2 * self.network.delay(&mut self.rng);
+        self.call_at(at, host, None, move |world, host| world.send_syn(host, name, purpose, DIAL_LIMIT, then));
     }
 
     fn send_syn(
@@ -109,18 +110,13 @@ impl World {
             return then(self, Err(Cause::TimedOut));
         }
         if self.is_unreachable(host, &name) {
-            let left_ms = left_ms - SYN_INTERVAL;
-            return self
-                .call_after(SYN_INTERVAL, host, move |world, host| world.send_syn(host, name, purpose, left_ms, then));
+            let (at, left_ms) = (self.now + SYN_INTERVAL, left_ms - SYN_INTERVAL);
+            return self.call_at(at, host, None, move |world, host| world.send_syn(host, name, purpose, left_ms, then));
         }
         let result = self.handshake(host, &name, purpose);
         let to = result.as_ref().map_or(host, |it| it.to);
         then(self, result);
         self.drain(to);
-    }
-
-    fn call_after(&mut self, delay: u64, host: usize, call: impl FnOnce(&mut World, usize) + 'static) {
-        self.push(self.now + delay, Event::Call { host, run: self.hosts[host].run, shard: None, call: Box::new(call) });
     }
 
     fn local(&self, host: usize) -> Option<HandshakeIdentity> {

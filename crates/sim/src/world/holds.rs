@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use rand::RngExt;
 
 use super::event::Priority;
-use super::{Event, World};
+use super::{Event, Input, World};
 use crate::holds::Holds;
 use crate::process::{Host, Process};
 use crate::replicated::ReplicaInput;
@@ -15,11 +15,12 @@ use crate::shard_io::{ShardMessage, Socket};
 pub const HELD: u64 = u64::MAX;
 
 pub(super) fn held_until(holds: &Holds, event: &Event) -> u64 {
-    match event {
-        Event::ToReplica { input: ReplicaInput::Disk(job, _), .. } if holds.syncs && job.is_sync() => HELD,
-        Event::Stored { .. } | Event::RecordsSynced { .. } if holds.syncs => HELD,
-        Event::ToShard { message: ShardMessage::Routes(_), .. } => holds.routes_until,
-        Event::ToShard { message: ShardMessage::Lane(..), .. } => holds.lanes_until,
+    let Event::ToProcess { input, .. } = event else { return 0 };
+    match input {
+        Input::Replica(ReplicaInput::Disk(job, _)) if holds.syncs && job.is_sync() => HELD,
+        Input::Stored { .. } | Input::RecordsSynced if holds.syncs => HELD,
+        Input::Shard(_, ShardMessage::Routes(_)) => holds.routes_until,
+        Input::Shard(_, ShardMessage::Lane(..)) => holds.lanes_until,
         _ => 0,
     }
 }
@@ -58,10 +59,7 @@ impl World {
         for host in 0..self.hosts.len() {
             let Some(held) = self.hosts[host].holds.frames.get_mut(&from) else { continue };
             held.is_released = true;
-            self.push(
-                self.now,
-                Event::Call { host, run: self.hosts[host].run, shard: Some(0), call: Box::new(|_, _| {}) },
-            );
+            self.call_at(self.now, host, Some(0), |_, _| {});
         }
     }
 

@@ -1,16 +1,25 @@
 //! Queries about the hosts: their clocks, and the processes that run on them.
 
+use broker::Shard;
+use broker::replica::{ReplicaMetrics, SessionGroup};
 use cluster::Now;
 use control::lifecycle::LifecyclePhase;
 
 use super::{EPOCH, World};
 use crate::life::Life;
 use crate::process::Process;
+use crate::shard_io::ShardEffects;
 
 impl World {
     /// Returns the clocks of a host.
     pub fn clock(&self, host: usize) -> Now {
         Now::new(self.now, EPOCH + self.now + self.hosts[host].skew)
+    }
+
+    /// The same, as a replica takes them.
+    pub fn log_clock(&self, host: usize) -> consensus::Now {
+        let now = self.clock(host);
+        consensus::Now { at: now.at, unix: now.unix }
     }
 
     /// True if a host's node is still in that run.
@@ -28,6 +37,25 @@ impl World {
     pub fn process(&mut self, host: usize) -> Option<(&mut Process, Now)> {
         let now = self.clock(host);
         self.hosts[host].process.as_mut().map(|process| (process, now))
+    }
+
+    /// The running processes, each with the number of its host.
+    pub fn processes(&self) -> impl Iterator<Item = (usize, &Process)> {
+        self.hosts.iter().enumerate().filter_map(|(n, host)| Some((n, host.process.as_ref()?)))
+    }
+
+    /// Gives an input to a shard of a node, if that runs.
+    pub(super) fn shard_input<T>(
+        &mut self,
+        host: usize,
+        shard: usize,
+        input: impl FnOnce(&mut Shard, mqtt::Now, &mut ShardEffects<'_>) -> T,
+    ) -> Option<T> {
+        self.process(host).map(|(process, now)| process.shard_input(shard, now, input))
+    }
+
+    pub fn metrics(&self, host: usize, group: SessionGroup) -> Option<ReplicaMetrics> {
+        self.hosts[host].replicas()?.participant(group)?.metrics(self.log_clock(host))
     }
 
     pub(super) fn life(&self, host: usize) -> Option<&Life> {

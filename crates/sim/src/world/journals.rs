@@ -9,7 +9,7 @@ use control::Reply;
 use control::replica::{ImportDriver, ReplicaMessage, import_journals};
 use rand::RngExt;
 
-use super::{Event, Handle, World};
+use super::{Event, Handle, Input, World};
 use crate::journal::Journal;
 use crate::process::{Host, Process};
 use crate::replicated::{DiskJob, ReplicaInput};
@@ -67,7 +67,7 @@ impl World {
     }
 
     fn begin_disk_job(&mut self, host: usize, job: DiskJob) {
-        let Host { sync_ms: (fastest, slowest), run, .. } = self.hosts[host];
+        let Host { sync_ms: (fastest, slowest), .. } = self.hosts[host];
         let (now, busy_until) = (self.now, self.hosts[host].disk.journals.busy_until);
         let at = match job {
             DiskJob::Read(..) => now + self.draw_ms(1..=slowest.clamp(1, 40)),
@@ -81,7 +81,7 @@ impl World {
             self.hosts[host].disk.journals.busy_until = at;
         }
         let wipes = self.hosts[host].replicated().map_or(0, |own| own.wipes);
-        self.push(at, Event::ToReplica { host, run, input: ReplicaInput::Disk(job, wipes) });
+        self.push_input(at, host, Input::Replica(ReplicaInput::Disk(job, wipes)));
     }
 
     /// Returns the answer for the replica.
@@ -118,10 +118,8 @@ impl World {
     /// True if a later sync of a journal ends now too. The disk answers only the last sync of a batch.
     fn has_due_sync(&self, host: usize, group: SessionGroup) -> bool {
         self.events.iter().take_while(|(key, _)| key.0 <= self.now).any(|(_, event)| {
-            let Event::ToReplica { host: to, run, input: ReplicaInput::Disk(DiskJob::Sync(of, _), _) } = **event else {
-                return false;
-            };
-            (to, of) == (host, group) && self.runs(host, run)
+            let Event::ToProcess { host: to, run, input: Input::Replica(input) } = &**event else { return false };
+            matches!(input, ReplicaInput::Disk(DiskJob::Sync(of, _), _) if (*to, *of) == (host, group) && self.runs(host, *run))
         })
     }
 

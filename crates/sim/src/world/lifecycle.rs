@@ -18,7 +18,7 @@ use futures_channel::oneshot;
 use futures_util::future::abortable;
 use rand::RngExt;
 
-use super::{Event, Handle, Report, World};
+use super::{Handle, Report, World};
 use crate::process::Process;
 use crate::shard_io::ShardEffects;
 use crate::sink_task::SinkInput;
@@ -44,8 +44,7 @@ impl World {
         known.process = Some(Process::start(known, shards, now, rng));
         self.disturb(format!("n{host} starts"));
         // The host resets the streams of the former run.
-        let old = self.streams_with(|end| end.host == host);
-        self.break_streams(&old);
+        self.break_streams(|end| end.host == host);
         self.apply_settings(host);
         self.apply_acl(host);
         self.serve_declarations(host);
@@ -111,7 +110,7 @@ impl World {
 
     /// Lets the procedures of a node go on as soon as its process is not paused.
     pub fn wake_tasks(&mut self, host: usize) -> Option<Handle> {
-        self.push(self.now, Event::Call { host, run: self.hosts[host].run, shard: None, call: Box::new(|_, _| {}) });
+        self.call_at(self.now, host, None, |_, _| {});
         Some(self.hosts[host].process.as_ref()?.tasks.handle.clone())
     }
 }
@@ -190,16 +189,6 @@ impl Handle {
     async fn await_inboxes(&self) {
         self.sleep(Duration::from_millis(1)).await;
     }
-
-    pub(super) async fn shard_input<T: 'static>(
-        &self,
-        n: usize,
-        input: impl FnOnce(&mut Shard, mqtt::Now, &mut ShardEffects<'_>) -> T + 'static,
-    ) -> T {
-        let step =
-            move |world: &mut World, host| world.process(host).map(|(process, now)| process.shard_input(n, now, input));
-        self.call_shard(n, step).await.expect("a call runs only in its process")
-    }
 }
 
 impl AskShards for Handle {
@@ -208,10 +197,7 @@ impl AskShards for Handle {
     }
 
     fn send_task(&self, n: usize, task: ShardTask) {
-        self.tell_shard(n, move |world, host| {
-            let Some((process, now)) = world.process(host) else { return };
-            process.shard_input(n, now, |shard, now, fx| task.run(shard, now, fx));
-        });
+        self.send_input(n, |shard, now, fx| task.run(shard, now, fx));
     }
 }
 

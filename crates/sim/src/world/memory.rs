@@ -128,8 +128,7 @@ impl MemoryDriver for Monitor {
         self.gauge.evicted.borrow_mut().push(client.clone());
         let evict = move |world: &mut World, host| {
             world.log(|| format!("n{host} evicts {client}"));
-            let Some((process, now)) = world.process(host) else { return };
-            process.shard_input(shard, now, |shard, now, fx| shard.evict(Victim::Client(&client), now, fx));
+            world.shard_input(host, shard, |shard, now, fx| shard.evict(Victim::Client(&client), now, fx));
         };
         self.handle.call_shard(shard, evict).await;
     }
@@ -137,10 +136,7 @@ impl MemoryDriver for Monitor {
     fn end_abandoned_sessions(&self, reserve: u64) {
         let reserve = reserve / self.shards as u64;
         for shard in 0..self.shards {
-            self.handle.tell_shard(shard, move |world, host| {
-                let Some((process, now)) = world.process(host) else { return };
-                process.shard_input(shard, now, |shard, now, fx| shard.evict(Victim::Abandoned(reserve), now, fx));
-            });
+            self.handle.send_input(shard, move |shard, now, fx| shard.evict(Victim::Abandoned(reserve), now, fx));
         }
     }
 

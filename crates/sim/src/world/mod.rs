@@ -29,8 +29,7 @@ use rand::rngs::StdRng;
 
 use crate::network::{Network, Role};
 use crate::process::Host;
-pub use event::Event;
-use event::{EventKey, Priority};
+use event::{Event, EventKey, Input, Priority};
 pub use holds::HELD;
 pub use lifecycle::AfterStop;
 pub use report::Report;
@@ -42,14 +41,13 @@ const EPOCH: u64 = 1_700_000_000_000;
 const TRACE_LINES: usize = 200_000;
 
 /// The network connection between a client and a node.
+#[derive(Default)]
 struct ClientStream {
     zone: Arc<Zone>,
     host: usize,
     run: u64,
     /// The client's home shard, after CONNECT.
     shard: Option<usize>,
-    /// Bytes before the CONNECT is complete.
-    greeting: Vec<u8>,
     /// The result of the login, if it is not that of an anonymous client of MQTT.
     info: Option<broker::ConnInfo>,
     /// Arrival times of the last bytes at the node and at the client.
@@ -134,9 +132,18 @@ impl World {
     }
 
     /// Schedules an event.
-    pub fn push(&mut self, at: u64, event: Event) {
+    fn push(&mut self, at: u64, event: Event) {
         self.last_id += 1;
         self.events.insert((at.max(self.now), Priority::Normal, self.last_id), Box::new(event));
+    }
+
+    /// Schedules an input for the present run of a node.
+    fn push_input(&mut self, at: u64, host: usize, input: Input) {
+        self.push(at, Event::ToProcess { host, run: self.hosts[host].run, input });
+    }
+
+    fn call_at(&mut self, at: u64, host: usize, shard: Option<usize>, call: impl FnOnce(&mut World, usize) + 'static) {
+        self.push_input(at, host, Input::Call(shard, Box::new(call)));
     }
 
     /// Runs all events up to a time.
@@ -180,15 +187,13 @@ impl World {
                 };
                 Some((end.host, shard))
             }
-            Event::Call { host, shard, .. } => Some((*host, *shard)),
             Event::Broken { end, .. } => Some((end.host, None)),
-            Event::Wake { host, .. }
-            | Event::ToControl { host, .. }
-            | Event::ToSinkTask { host, .. }
-            | Event::RecordsSynced { host, .. }
-            | Event::Stored { host, .. } => Some((*host, None)),
-            Event::ToShard { host, shard, .. } => Some((*host, Some(*shard))),
-            Event::ToReplica { host, .. } => Some((*host, Some(0))),
+            Event::ToProcess { host, input, .. } => match input {
+                Input::Call(shard, _) => Some((*host, *shard)),
+                Input::Shard(shard, _) => Some((*host, Some(*shard))),
+                Input::Replica(_) => Some((*host, Some(0))),
+                Input::Wake | Input::Stored { .. } | Input::RecordsSynced => Some((*host, None)),
+            },
             Event::ToNode { attempt, .. } => {
                 self.client_streams.get(attempt).map(|stream| (stream.host, stream.shard.or(Some(0))))
             }
@@ -200,60 +205,30 @@ impl World {
         match event {
             Event::Arrive { stream, to, segment } => self.arrive(stream, to, segment),
             Event::Broken { stream, end } => self.stream_ended(stream, end),
-            Event::Call { host, run, call, .. } => {
-                if self.runs(host, run) {
-                    call(self, host);
-                    self.drain(host);
-                }
-            }
-            Event::Wake { host, run } => self.wake(host, run),
-            Event::ToControl { host, run, shard, messages } => {
-                if self.runs(host, run) {
-                    for message in messages {
-                        self.control_message(host, shard, message);
-                    }
-                    self.drain(host);
-                }
-            }
-            Event::ToShard { host, run, shard, message } => {
-                if self.runs(host, run) {
-                    self.shard_message(host, shard, message);
-                    self.drain(host);
-                }
-            }
-            Event::Stored { host, run, records, tickets, is_synced } => {
-                if self.runs(host, run) {
-                    self.hosts[host].disk.store(records);
-                    if is_synced {
-                        self.hosts[host].disk.delayed.sync();
-                    }
-                    for (shard, ticket) in tickets {
-                        self.shard_message(host, shard, ticket);
-                    }
-                    self.drain(host);
-                }
-            }
-            Event::RecordsSynced { host, run } => {
-                if self.runs(host, run) {
-                    self.control(host, ::control::Control::on_records_synced);
-                    self.drain(host);
-                }
-            }
-            Event::ToReplica { host, run, input } => {
-                if self.runs(host, run) {
-                    self.replica_input(host, input);
-                    self.drain(host);
-                }
-            }
-            Event::ToSinkTask { host, run, input } => {
-                if self.runs(host, run) {
-                    self.sink_task_input(host, input);
-                    self.drain(host);
-                }
-            }
+            Event::ToProcess { host, run, input } if self.runs(host, run) => self.take_input(host, input),
+            Event::ToProcess { .. } => {}
             Event::ToNode { attempt, bytes, end } => self.node_receives(attempt, &bytes, end),
             Event::ToClient { attempt, bytes, end } => self.client_receives(attempt, &bytes, end),
         }
+    }
+
+    fn take_input(&mut self, host: usize, input: Input) {
+        match input {
+            Input::Call(_, call) => call(self, host),
+            Input::Wake => return self.wake(host),
+            Input::Shard(shard, message) => self.shard_message(host, shard, message),
+            Input::Replica(input) => self.replica_input(host, input),
+            Input::Stored { records, tickets, is_synced } => {
+                let disk = &mut self.hosts[host].disk;
+                disk.retained.extend(records.into_iter().map(|(key, stamp, value)| (key, (stamp, value))));
+                if is_synced {
+                    disk.delayed.sync();
+                }
+                tickets.into_iter().for_each(|(shard, ticket)| self.shard_message(host, shard, ticket));
+            }
+            Input::RecordsSynced => _ = self.control(host, ::control::Control::on_records_synced),
+        }
+        self.drain(host);
     }
 
     /// Ends a node at once. If the host loses power too, nobody notices that its streams have ended.
@@ -271,8 +246,7 @@ impl World {
             disk.journals.lose_power(&mut self.rng);
             disk.delayed.lose_power(self.now);
         } else {
-            let streams = self.streams_with(|end| end.host == host);
-            self.break_streams(&streams);
+            self.break_streams(|end| end.host == host);
         }
         let streams = self.client_streams.iter().filter(|(_, stream)| stream.host == host);
         let attempts: Vec<_> = streams.map(|(attempt, _)| *attempt).collect();

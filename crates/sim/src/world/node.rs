@@ -4,15 +4,12 @@ use control::ShardInput;
 use control::replica::{REPLICA_ROUTES, ReplicaMessage};
 
 use super::event::Priority;
-use super::{Event, Report, World};
+use super::{Input, Report, World};
 use crate::process::Host;
 use crate::shard_io::{OUTPUT_HOLD, ShardMessage};
 
 impl World {
-    pub(super) fn wake(&mut self, host: usize, run: u64) {
-        if !self.runs(host, run) {
-            return;
-        }
+    pub(super) fn wake(&mut self, host: usize) {
         let at = self.now;
         // A real shard reads all that has arrived during a pause before it runs its timers.
         let has_input = self.events.keys().next().is_some_and(|key| key.0 == at && key.1 != Priority::Normal);
@@ -107,10 +104,8 @@ impl World {
     /// Sends the output of all shards: messages to control and siblings, bytes for clients, records for the disk. Then reads
     /// input that was held back by a pause. Returns true if there was any.
     fn flush_shards(&mut self, host: usize) -> bool {
-        let Some(process) = &self.hosts[host].process else { return false };
-        let (run, shards) = (process.run, process.workers.len());
         let mut any = false;
-        for shard in 0..shards {
+        for shard in 0..self.shards {
             self.redirect_group_messages(host, shard);
             let Some(process) = &mut self.hosts[host].process else { return false };
             let is_free = process.busy_until(shard) <= self.now;
@@ -143,21 +138,16 @@ impl World {
                 });
             }
             if !messages.is_empty() {
-                let at = self.queue_time(host, shard, self.shards);
-                self.push(at, Event::ToControl { host, run, shard, messages });
+                self.tell_control(host, shard, messages);
             }
             for (to, bytes) in siblings {
-                let at = self.queue_time(host, shard, to.into());
-                let message = ShardMessage::Forward { from, bytes };
-                self.push(at, Event::ToShard { host, run, shard: to.into(), message });
+                self.tell_shard(host, shard, to.into(), ShardMessage::Forward { from, bytes });
             }
             for (attempt, bytes, end) in outputs {
                 self.node_sends(attempt, bytes, end);
             }
             for conn in drained {
-                let Some((process, now)) = self.process(host) else { break };
-                process.shard_input(shard, now, |shard, _, fx| shard.handle_writable(conn, fx));
-                any = true;
+                any |= self.shard_input(host, shard, |shard, _, fx| shard.handle_writable(conn, fx)).is_some();
             }
             for conn in readable {
                 any |= self.read_socket(host, shard, broker::ConnId(conn));
@@ -177,7 +167,6 @@ impl World {
     /// Sends the new records to the disk, with the tickets of the shards that wait for them.
     fn flush_records(&mut self, host: usize) {
         let Host { process: Some(process), disk, .. } = &mut self.hosts[host] else { return };
-        let run = process.run;
         let records = std::mem::take(&mut process.control.driver_mut().store.unsynced);
         let wants_sync = std::mem::take(&mut process.control.driver_mut().wants_sync);
         let (life, mut delayed) = (process.tasks.handle.life(), process.workers.iter().flat_map(|it| &it.io.delayed));
@@ -192,9 +181,9 @@ impl World {
             let last = self.queues.entry((host, self.shards, usize::MAX)).or_default();
             *last = (self.now + ms).max(*last);
             let at = *last;
-            self.push(at, Event::Stored { host, run, records, tickets, is_synced });
+            self.push_input(at, host, Input::Stored { records, tickets, is_synced });
             if wants_sync {
-                self.push(at, Event::RecordsSynced { host, run });
+                self.push_input(at, host, Input::RecordsSynced);
             }
         }
     }
@@ -218,8 +207,7 @@ impl World {
         let Some(at) = process.wake_at().map(|at| at.max(now)) else { return };
         if process.wake.is_none_or(|wake| wake > at) {
             process.wake = Some(at);
-            let run = process.run;
-            self.push(at, Event::Wake { host, run });
+            self.push_input(at, host, Input::Wake);
         }
     }
 }

@@ -10,7 +10,7 @@ use pipeline::Time;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::{Event, Handle, Report, World};
+use super::{Handle, Input, Report, World};
 use crate::journals::{DiskSpace, Journals};
 use crate::memory::MemoryGauge;
 use crate::process::{Host, Process};
@@ -60,15 +60,9 @@ impl Resources for Gauges<'_> {
 }
 
 impl World {
-    /// Returns the clocks of a host, as a replica takes them.
-    pub fn log_clock(&self, host: usize) -> consensus::Now {
-        let now = self.clock(host);
-        consensus::Now { at: now.at, unix: now.unix }
-    }
-
     /// Sends a message to the task of a node's sink. It arrives after a delay.
     pub fn tell_sink_task(&mut self, host: usize, delay: u64, input: SinkInput) {
-        self.push(self.now + delay, Event::ToSinkTask { host, run: self.hosts[host].run, input });
+        self.call_at(self.now + delay, host, None, |world, host| world.sink_task_input(host, input));
     }
 
     /// Does all that is due around the replica of a node. Returns true if there was anything.
@@ -87,7 +81,7 @@ impl World {
             let (is_lent, ends_at) = (own.begin_turn(frames, now), own.turn_ends_at);
             if is_lent || ends_at > now.at {
                 let at = ends_at + self.draw_ms(0..=u64::from(is_lent));
-                self.push(at, Event::ToReplica { host, run: self.hosts[host].run, input: ReplicaInput::TurnEnded });
+                self.push_input(at, host, Input::Replica(ReplicaInput::TurnEnded));
             } else {
                 self.finish_turn(host);
             }
@@ -139,7 +133,7 @@ impl World {
     /// Sends a message from another thread of a node to its replica.
     pub fn tell_replica(&mut self, host: usize, from: usize, message: ReplicaMessage) {
         let at = self.queue_time(host, from, 0);
-        self.push(at, Event::ToReplica { host, run: self.hosts[host].run, input: ReplicaInput::Message(message) });
+        self.push_input(at, host, Input::Replica(ReplicaInput::Message(message)));
     }
 
     /// Sends a query of an operator to the replica of a node. The answer comes as the world goes on.
@@ -186,7 +180,6 @@ impl World {
     }
 
     fn execute_replica_effects(&mut self, host: usize) {
-        let run = self.hosts[host].run;
         while let Some(effect) = self.hosts[host].replicated_mut().and_then(|own| own.driver.next_effect()) {
             match effect {
                 ReplicaEffect::Send(to, frame) => self.send_replica_frame(host, to, &frame),
@@ -203,20 +196,14 @@ impl World {
                 ReplicaEffect::Layout(change, _) => self.change_layout(host, *change),
                 // The simulated disk has no directory for backups.
                 ReplicaEffect::SetLeaving(_) => {}
-                ReplicaEffect::Notify(note) => {
-                    let at = self.queue_time(host, 0, self.shards);
-                    self.push(at, Event::ToControl { host, run, shard: 0, messages: vec![note] });
-                }
+                ReplicaEffect::Notify(note) => self.tell_control(host, 0, vec![note]),
                 ReplicaEffect::Notices(shard, mut notices) => {
                     if self.hosts[host].holds.loses_ask_again {
                         notices.remove_ask_again();
                     }
-                    let message = ShardMessage::Notices(notices);
-                    if shard == 0 {
-                        self.shard_message(host, 0, message);
-                    } else {
-                        let at = self.queue_time(host, 0, shard);
-                        self.push(at, Event::ToShard { host, run, shard, message });
+                    match shard {
+                        0 => self.shard_message(host, 0, ShardMessage::Notices(notices)),
+                        _ => self.tell_shard(host, 0, shard, ShardMessage::Notices(notices)),
                     }
                 }
                 ReplicaEffect::Wiped(reply) => {

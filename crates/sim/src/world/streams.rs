@@ -9,24 +9,13 @@ use super::{Event, World};
 use crate::network::{End, InFlight, Role, Segment, Stream};
 
 impl World {
-    /// Breaks the streams between the pairs of hosts that `hit` selects. Segments in flight are lost.
-    pub fn break_streams_between(&mut self, hit: impl Fn(usize, usize) -> bool) {
-        let hit = |stream: &Stream| hit(stream.ends[0].host, stream.ends[1].host);
-        let streams: Vec<_> = self.network.streams.iter().filter(|(_, s)| hit(s)).map(|(id, _)| *id).collect();
-        self.break_streams(&streams);
-    }
-
-    /// Returns the streams with such an end.
-    pub fn streams_with(&self, hit: impl Fn(&End) -> bool) -> Vec<u64> {
-        self.network.streams.iter().filter(|(_, s)| s.ends.iter().any(&hit)).map(|(id, _)| *id).collect()
-    }
-
-    pub fn break_streams(&mut self, streams: &[u64]) {
-        for id in streams {
-            let Some(stream) = self.network.streams.remove(id) else { continue };
-            for end in stream.ends {
+    /// Breaks the streams that have such an end. Segments in flight are lost.
+    pub fn break_streams(&mut self, hit: impl Fn(&End) -> bool) {
+        let broken = self.network.streams.extract_if(.., |_, stream| stream.ends.iter().any(&hit));
+        for (stream, Stream { ends, .. }) in Vec::from_iter(broken) {
+            for end in ends {
                 let delay = self.network.delay(&mut self.rng);
-                self.push(self.now + delay, Event::Broken { stream: *id, end });
+                self.push(self.now + delay, Event::Broken { stream, end });
             }
         }
     }
@@ -55,8 +44,7 @@ impl World {
 
     fn set_cuts(&mut self, cuts: BTreeSet<(usize, usize)>) {
         self.network.cuts = cuts;
-        let sent = self.network.release(self.now, &mut self.rng);
-        for InFlight { at, stream, to, segment } in sent {
+        for InFlight { at, stream, to, segment } in self.network.release(self.now, &mut self.rng) {
             self.push(at, Event::Arrive { stream, to, segment });
         }
     }

@@ -7,13 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use broker::Shard;
 use futures_channel::oneshot;
 use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 
-use super::{Event, World};
+use super::{Input, World};
 use crate::life::Life;
+use crate::shard_io::ShardEffects;
 
 /// A step of a procedure. It gets the world and the number of its host.
 pub type Call = Box<dyn FnOnce(&mut World, usize)>;
@@ -87,6 +89,25 @@ impl Handle {
         self.call_in(Turn::OfShard(shard), step).await
     }
 
+    /// Gives an input to a shard, on its thread.
+    pub(super) async fn shard_input<T: 'static>(
+        &self,
+        n: usize,
+        input: impl FnOnce(&mut Shard, mqtt::Now, &mut ShardEffects<'_>) -> T + 'static,
+    ) -> T {
+        let step = move |world: &mut World, host| world.shard_input(host, n, input);
+        self.call_shard(n, step).await.expect("a call runs only in its process")
+    }
+
+    /// The same without a wait.
+    pub(super) fn send_input(
+        &self,
+        n: usize,
+        input: impl FnOnce(&mut Shard, mqtt::Now, &mut ShardEffects<'_>) + 'static,
+    ) {
+        self.tell_shard(n, move |world, host| _ = world.shard_input(host, n, input));
+    }
+
     /// Queues a step for the thread of a shard, and does not wait for it.
     pub fn tell_shard(&self, shard: usize, step: impl FnOnce(&mut World, usize) + 'static) {
         self.0.calls.borrow_mut().push((Turn::OfShard(shard), Box::new(step)));
@@ -119,7 +140,7 @@ impl World {
     pub(super) fn poll_tasks(&mut self, host: usize) -> bool {
         let is_divided = self.hosts[host].disk.journals.is_divided;
         let Some((process, now)) = self.process(host) else { return false };
-        let (run, Tasks { running, handle: Handle(requests) }) = (process.run, &mut process.tasks);
+        let Tasks { running, handle: Handle(requests) } = &mut process.tasks;
         if !requests.woken.0.swap(false, Ordering::Relaxed) {
             return false;
         }
@@ -138,7 +159,7 @@ impl World {
                 Turn::After(time) => (self.now.saturating_add(time.as_micros().div_ceil(1_000) as u64), None),
                 Turn::OfShard(shard) => (self.queue_time(host, self.shards, shard), Some(shard)),
             };
-            self.push(at, Event::Call { host, run, shard, call });
+            self.push_input(at, host, Input::Call(shard, call));
         }
         true
     }

@@ -6,17 +6,12 @@ use std::time::Duration;
 use cluster::WipeReason;
 use control::{Control, Timer};
 
-use super::{Event, Handle, World};
+use super::{Event, Handle, Input, World};
 
 impl control::wipe::Driver for Handle {
     async fn wipe_shards(&self) {
         for shard in 0..self.call(|world, _| world.shards).await {
-            let wipe = move |world: &mut World, host| {
-                world
-                    .process(host)
-                    .map(|(process, now)| process.shard_input(shard, now, |shard, now, fx| shard.wipe(now, fx)))
-            };
-            self.call_shard(shard, wipe).await;
+            self.shard_input(shard, |shard, now, fx| shard.wipe(now, fx)).await;
             let delay = self.call(move |world, host| world.queue_time(host, shard, world.shards) - world.now).await;
             self.sleep(Duration::from_millis(delay)).await;
         }
@@ -43,7 +38,9 @@ impl World {
         });
         for event in self.events.values_mut() {
             match &mut **event {
-                Event::Stored { host: of, records, .. } if *of == host => records.clear(),
+                Event::ToProcess { host: of, input: Input::Stored { records, .. }, .. } if *of == host => {
+                    records.clear()
+                }
                 _ => {}
             }
         }

@@ -249,13 +249,9 @@ impl Cluster {
         self.stage.act(|world| world.hosts[self[index].number].frame_loss = is_lost.into());
     }
 
-    /// Breaks the connections of all data lanes, and returns their number.
-    pub fn break_lanes(&self) -> usize {
-        self.stage.act(|world| {
-            let lanes = world.streams_with(|end| end.role != sim::network::Role::Control);
-            world.break_streams(&lanes);
-            lanes.len()
-        })
+    /// Breaks the connections of all data lanes.
+    pub fn break_lanes(&self) {
+        self.stage.act(|world| world.break_streams(|end| end.role != sim::network::Role::Control));
     }
 
     /// Ends all cuts. Each link returns with its next dial, and may bring old frames.

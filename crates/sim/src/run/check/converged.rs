@@ -22,7 +22,7 @@ pub fn nodes_agree(world: &World) -> Verdict {
 
 /// Describes the first difference between nodes of the same cluster.
 fn first_difference(world: &World) -> Option<String> {
-    let running: Vec<_> = (0..world.hosts.len()).filter_map(|n| Some((n, world.hosts[n].process.as_ref()?))).collect();
+    let running = Vec::from_iter(world.processes());
     running.iter().find_map(|(n, process)| {
         let in_cluster = |(_, p): &&(usize, &Process)| p.identity().cluster == process.identity().cluster;
         let members: Vec<_> = running.iter().filter(in_cluster).copied().collect();

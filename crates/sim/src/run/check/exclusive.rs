@@ -4,43 +4,36 @@
 use std::collections::BTreeMap;
 
 use crate::allowed;
+use crate::process::Process;
 use crate::run::Run;
-use crate::violation::{Check, Verdict, violated};
+use crate::violation::{Check, Verdict, require, violated};
 use crate::world::World;
 use control::wire_ids::EXCLUSIVE;
 
+/// The filters that the clients of a node hold, each with its client id.
+fn held(process: &Process) -> impl Iterator<Item = (&str, &str)> {
+    process.workers.iter().flat_map(|it| it.shard.subscriptions().exclusive_holders(it.shard.directory()))
+}
+
 pub fn claims_match(world: &World) -> Verdict {
-    let mut found = None;
-    for (n, host) in world.hosts.iter().enumerate() {
-        let Some(process) = &host.process else { continue };
-        let mut in_shards: Vec<_> = process
-            .workers
-            .iter()
-            .flat_map(|worker| worker.shard.subscriptions().exclusive_holders(worker.shard.directory()))
-            .collect();
-        let mut claimed: Vec<_> = process.control.exclusive_claims().held_claims().collect();
+    world.processes().try_for_each(|(n, process)| {
+        let claims = process.control.exclusive_claims();
+        let (mut in_shards, mut claimed) = (Vec::from_iter(held(process)), Vec::from_iter(claims.held_claims()));
         in_shards.sort_unstable();
         claimed.sort_unstable();
-        let entries = process.control.own_entries(EXCLUSIVE).len();
-        let rounds = process.control.exclusive_claims().open_round_count();
-        if in_shards != claimed || entries != claimed.len() || rounds > 0 {
-            found = Some(format!(
+        let (entries, rounds) = (process.control.own_entries(EXCLUSIVE).len(), claims.open_round_count());
+        require(in_shards == claimed && entries == claimed.len() && rounds == 0, Check::Exclusive, || {
+            format!(
                 "n{n}: the shards have {in_shards:?}, control claims {claimed:?} in {entries} entries, {rounds} rounds"
-            ));
-        }
-    }
-    found.map_or(Ok(()), |what| violated(Check::Exclusive, None, what))
+            )
+        })
+    })
 }
 
 pub fn has_one_client(run: &Run<'_>) -> Verdict {
     let mut holders = BTreeMap::new();
-    for (host, process) in run.world.hosts.iter().enumerate().filter_map(|(n, host)| Some((n, host.process.as_ref()?)))
-    {
-        for (filter, client) in process
-            .workers
-            .iter()
-            .flat_map(|worker| worker.shard.subscriptions().exclusive_holders(worker.shard.directory()))
-        {
+    for (host, process) in run.world.processes() {
+        for (filter, client) in held(process) {
             // A replicated session has released its filters while it was offline, and asks for them again when it resumes.
             let is_claimed = || process.control.exclusive_claims().held_claims().any(|it| it == (filter, client));
             if run.plan.is_quorum() && !is_claimed() {

@@ -11,10 +11,9 @@ const REPLAY: usize = 64;
 
 pub fn are_kept(world: &World) -> Verdict {
     let mut found = None;
-    for (n, host) in world.hosts.iter().enumerate() {
-        let Some(process) = &host.process else { continue };
+    for (n, process) in world.processes() {
         // A merge adds the packet identifiers that the client has to release to its window.
-        let may_merge = host.replication.alone_after.is_some();
+        let may_merge = world.hosts[n].replication.alone_after.is_some();
         for worker in &process.workers {
             for client in worker.shard.directory().clients() {
                 let is_limited = client.mqueue_max > 0;

@@ -9,23 +9,22 @@ use crate::world::World;
 use control::wire_ids::CLIENTS;
 
 pub fn is_single(world: &World) -> Verdict {
-    let mut claims: BTreeMap<(ClusterId, String), Vec<String>> = BTreeMap::new();
-    let mut sessions: BTreeMap<(ClusterId, String), Vec<String>> = BTreeMap::new();
-    for host in &world.hosts {
-        let Some(process) = &host.process else { continue };
+    let mut claims: BTreeMap<(ClusterId, String), Vec<usize>> = BTreeMap::new();
+    let mut sessions: BTreeMap<(ClusterId, String), Vec<usize>> = BTreeMap::new();
+    for (n, process) in world.processes() {
         let cluster = process.identity().cluster;
         for (id, _) in &process.control.own_entries(CLIENTS) {
             let id = String::from_utf8_lossy(id).into_owned();
-            claims.entry((cluster, id)).or_default().push(host.name.as_str().to_owned());
+            claims.entry((cluster, id)).or_default().push(n);
         }
         for worker in &process.workers {
             for client in worker.shard.directory().clients() {
-                sessions.entry((cluster, client.client_id)).or_default().push(host.name.as_str().to_owned());
+                sessions.entry((cluster, client.client_id)).or_default().push(n);
             }
         }
     }
     let many = claims.iter().chain(&sessions).find(|(_, nodes)| nodes.len() > 1);
-    let many = many.map(|((_, id), nodes)| format!("{id} belongs to {nodes:?}"));
+    let many = many.map(|((_, id), nodes)| format!("{id} belongs to the nodes {nodes:?}"));
     let differ = (claims != sessions).then(|| format!("claims {claims:?}, sessions {sessions:?}"));
     many.or(differ).map_or(Ok(()), |what| violated(Check::Owner, None, what))
 }

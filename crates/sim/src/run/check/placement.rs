@@ -12,13 +12,11 @@ use crate::world::World;
 /// The hosts that vote in each subgroup.
 pub type Voters = BTreeMap<SessionGroup, Vec<usize>>;
 
-fn role(world: &World, host: usize, group: SessionGroup) -> Option<Role> {
-    Some(world.hosts[host].replicas()?.participant(group)?.metrics(world.log_clock(host))?.group.role)
-}
-
 pub fn voters(world: &World) -> Voters {
-    let votes = |host: &usize, group| matches!(role(world, *host, group), Some(Role::Leader | Role::Voter));
-    let of = |group| (0..world.hosts.len()).filter(|host| votes(host, group)).collect();
+    let role = |host: usize, group| world.metrics(host, group).map(|it| it.group.role);
+    let of = |group| {
+        (0..world.hosts.len()).filter(|n| matches!(role(*n, group), Some(Role::Leader | Role::Voter))).collect()
+    };
     SessionGroups::SUBGROUPS.iter().map(|group| (group, of(group))).collect()
 }
 
@@ -40,11 +38,7 @@ pub fn is_reached(world: &World) -> Verdict {
         let is_spread = voters.len() == wanted && rack_count(world, voters.iter().copied()) == racks;
         require(is_spread, Check::Placement, || format!("group {group} has the voters {voters:?}"))?;
         for host in hosts.clone() {
-            let participant = world.hosts[host].replicas().and_then(|all| all.participant(group));
-            let report = participant
-                .and_then(|participant| participant.metrics(world.log_clock(host)))
-                .unwrap_or_default()
-                .group;
+            let report = world.metrics(host, group).unwrap_or_default().group;
             let is_guest = report.role == Role::Guest && world.hosts[host].disk.journals[group].is_empty();
             let rests = report.moves.is_empty() && report.learners.is_empty() && report.voters == report.wanted;
             require(rests && (is_guest || voters.contains(&host)), Check::Placement, || {

@@ -53,7 +53,8 @@ fn is_on_two_disks(run: &mut Run<'_>, host: usize, (stamp, number): (Stamp, u64)
     }
     run.troubles.update(run.world);
     let groups = run.world.hosts[host].disk.journals.groups();
-    let is_only_voter = groups.iter().all(|it| run.metrics(host, it).is_some_and(|own| own.group.voters.len() == 1));
+    let is_only_voter =
+        groups.iter().all(|it| run.world.metrics(host, it).is_some_and(|own| own.group.voters.len() == 1));
     run.troubles.hosts[host].only_voter.note_if(is_only_voter, run.world.now);
     let is_allowed = copies == 1 && has_one_copy(run, number, host, run.world.now);
     let what = format!("m{number} is acknowledged on {copies} disks");

@@ -112,7 +112,7 @@ impl Node {
         self.stage.act(|world| {
             world.crash(self.number, true);
             world.hosts[self.number].has_no_power = false;
-            world.break_streams_between(|a, b| [a, b].contains(&self.number));
+            world.break_streams(|end| end.host == self.number);
         });
         self.kill();
     }
