@@ -1,7 +1,7 @@
 //! A process with a part of the devices. It makes and ends their connections, follows the orders on its standard input until that
 //! ends, and prints their reports.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io::{self, Write};
 use std::net::Ipv4Addr;
 use std::sync::mpsc::{self, TryRecvError};
@@ -21,8 +21,6 @@ use crate::wire::{self, Packet, Version};
 
 /// Devices whose timers are checked in one turn.
 const SWEEP: usize = 200;
-/// A slow device sends in one of so many turns.
-const SLOWNESS: u64 = 5;
 
 struct Generator {
     setup: Setup,
@@ -32,8 +30,8 @@ struct Generator {
     members: Vec<Member>,
     /// The index of the member for each connection id.
     owners: HashMap<usize, usize>,
-    /// Members that have bytes to send.
-    sending: Vec<usize>,
+    /// The members that have bytes to send, each with the time for that.
+    sending: BTreeMap<usize, Instant>,
     output: String,
 }
 
@@ -127,22 +125,19 @@ impl Generator {
     fn collect(&mut self, index: usize) {
         let Member { account, device, .. } = &mut self.members[index];
         self.output.extend(device.reports.drain(..).map(|report| lines::encode(&Output::Report(*account, report))));
-        self.sending.extend((!device.out.is_empty()).then_some(index));
+        if !device.out.is_empty() {
+            let delay = if device.spec.is_slow { device.dice.millis(0..20) } else { Duration::ZERO };
+            self.sending.entry(index).or_insert_with(|| Instant::now() + delay);
+        }
     }
 
     fn send(&mut self, connections: &mut Connections) {
-        self.sending.sort_unstable();
-        self.sending.dedup();
-        self.sending.retain(|index| {
-            let Member { device, state: State::Linked { id, .. }, .. } = &mut self.members[*index] else {
-                return false;
-            };
-            let delays = device.spec.is_slow && device.dice.roll(0..SLOWNESS) > 0;
-            if !delays {
+        let now = Instant::now();
+        for (index, _) in self.sending.extract_if(.., |_, due_at| *due_at <= now) {
+            if let Member { device, state: State::Linked { id, .. }, .. } = &mut self.members[index] {
                 connections.out(*id).append(&mut device.out);
             }
-            delays
-        });
+        }
     }
 
     fn run_timers(&mut self, index: usize, now: Instant, connections: &mut Connections) {

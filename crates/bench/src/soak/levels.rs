@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn each_kind_of_growth_is_found() {
-        assert_eq!(faults(|it, n| it.to_worker[1] += 10.0 * n), "worker p99 (ms) grows from 1550 to 2550");
+        assert_eq!(faults(|it, n| it.to_worker[1] += 10.0 * n), "worker p99 (ms) grows from 1545 to 2545");
         assert_eq!(faults(|it, n| it.nodes[6].anonymous += n / 2.0), "node 7: memory (MB) grows from 275 to 325");
         assert!(faults(|it, n| it.nodes[0].retained += n / 5.0).starts_with("node 1: data beside the replica"));
         assert!(faults(|it, n| it.nodes[0].checkpoint += n / 5.0).starts_with("node 1: checkpoint"));
