@@ -90,12 +90,14 @@ while IFS= read -r line; do fault "only sessions/calls offers methods to the sha
 		/^impl Shard / { inside = 1 } /^}/ { inside = 0 }
 		inside && /pub\(crate\) fn/ && last !~ /cfg\(test\)/ { print FILENAME ":" FNR }
 		{ last = $0 }' {} +)
-# These limits may only fall. A new step belongs to the part of the shard whose state it changes.
+# These limits may only fall. A new step belongs to the part of the shard whose state it changes. A function that takes the
+# whole shard counts as a method.
 read -r methods public < <(find $broker -name '*.rs' ! -name tests.rs ! -path '*/tests/*' -exec cat {} + | awk '
 	/^impl Shard / { inside = 1 } /^}/ { inside = 0 }
 	inside && /^    (pub(\([^)]*\))? )?fn / && last !~ /cfg\(test\)/ { all++; public += $1 == "pub" }
+	/[a-z]: &(mut )?Shard[,)]/ { all++ }
 	{ last = $0 } END { print all, public }')
-((methods <= 409 && public <= 113)) || fault "Shard has $methods methods, $public of them public; the limits are 409 and 113"
+((methods <= 360 && public <= 94)) || fault "Shard has $methods methods, $public of them public; the limits are 360 and 94"
 
 # Each machine has its time constants in one file.
 while IFS= read -r line; do fault "this time constant belongs in the module timing of model or consensus: $line"; done < <(
@@ -112,6 +114,12 @@ while IFS= read -r f; do
 	esac
 	grep -rqE "^\s*(pub(\([a-z]+\))? )?mod $name;" "${f%%/src/*}/src" || fault "$f is in no module tree"
 done < <(find crates/*/src -name '*.rs')
+
+# A longer file has more than one task.
+while IFS= read -r f; do fault "$f has more than 650 lines without its tests"; done < <(
+	find src crates/*/src -name '*.rs' ! -name 'tests*.rs' ! -path '*/tests/*' -exec awk '
+		/^mod tests \{/ { nextfile }
+		FNR > 650 && !/^(#\[cfg\(test\)\])?$/ { print FILENAME; nextfile }' {} +)
 
 # File names without a meaning.
 while IFS= read -r f; do fault "a name that says nothing: $f"; done < <(

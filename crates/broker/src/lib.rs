@@ -44,7 +44,9 @@ pub use observers::rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewritte
 pub use observers::selection::{Selection, Selector, SelectorScope};
 
 pub use sessions::{
-    EvictionOptions, ImportedSession, MigrationProgress, RemainingClientCounts, SessionMoveCounts, StoredSession,
-    StoredSessions, Victim, handoff_client_id,
+    EvictionOptions, Handoff, ImportedSession, MigrationProgress, Quorum, RemainingClientCounts, SessionMoveCounts,
+    StoredSession, StoredSessions, Victim, handoff_client_id,
 };
+pub use shard::access::AclCheck;
+pub use shard::events::Reporter;
 pub use shard::{PacketInput, Shard, ShardConfig, assigned_client_id, check_filter};

@@ -1,6 +1,8 @@
 //! The ways to keep a session: in memory, or on a quorum of disks (`quorum`). Sessions in memory move between nodes by `handoff`
 //! (ADR 0075).
 //!
+//! Each of these two engines has a view, [`Quorum`] and [`Handoff`], with the steps that need only its own state and the clients.
+//!
 //! The MQTT files of `shard/` reach all this only through the *calls* below, which are methods of `ShardSessions` or of the shard.
 //! Everything else here is private, or is an input of the driver, such as the notices of the replica, handoff frames and
 //! a stop. The shard itself uses one of these inputs, `log_records`. `docs/dev/replicated-sessions.md` and `docs/dev/wills.md` explain the protocols.
@@ -55,8 +57,10 @@ pub(crate) use calls::publish::{PublishAnswer, PublishMark};
 pub(crate) use durability::OpaqueDurability;
 pub use evict::{EvictionOptions, RemainingClientCounts};
 pub use handoff::migration::handoff_client_id;
+pub use handoff::parts::Handoff;
 pub use handoff::pushes::SessionMoveCounts;
 pub use log_migration::{ImportedSession, MigrationProgress, StoredSession, StoredSessions};
+pub use quorum::parts::Quorum;
 pub use shortage::Victim;
 pub(crate) use state::ShardSessions;
 pub(crate) use step::OpaqueStep;

@@ -1,8 +1,8 @@
 //! The state machine of one data thread. The files of `shard/` are MQTT: packets, the dispatch of messages, and their delivery to
 //! connections. They do not know how a session is kept, and leave that to the calls of [`crate::sessions`].
 //!
-//! A step that needs only some parts of the state is a method of one of them, and gets the others as arguments. The steps that
-//! report drops or check the ACL borrow theirs as an [`events::Reporter`] or an [`access::AclCheck`].
+//! A step that needs only some parts of the state is a method of one of them, and gets the others as arguments. Four views
+//! borrow several parts at once: see [`Shard`].
 //!
 //! | part of the state | contents | changed by |
 //! |---|---|---|
@@ -112,6 +112,15 @@ pub struct ShardConfig {
 /// | output | `take_…` | work that the driver collects, such as the batches for the Raft log |
 /// | query | a noun or a question | changes at most a cache. Most are methods of [`Shard::directory`], [`Shard::subscriptions`] and [`Shard::raft_log`] |
 ///
+/// A step that needs only some parts of the shard is a method of a view, which borrows them:
+///
+/// | view | steps |
+/// |---|---|
+/// | [`Shard::handoff`] | claims of peers, offers and requests for sessions in memory, and the wills of evicted clients |
+/// | [`Shard::quorum`] | batches, relays and work queues of replicated sessions, and the pauses that keep their order |
+/// | [`Shard::acl`] | the rights of clients, and the answers of back ends |
+/// | [`Shard::reporter`] | counts and reports of packets and drops |
+///
 /// In each turn the driver
 ///
 /// 1. passes the inputs, answers and commands, in the order of their arrival,
@@ -180,7 +189,7 @@ impl Shard {
             is_stopping: false,
             features: BTreeMap::new(),
             gateways: GatewayClients::default(),
-            sessions: ShardSessions::new(rng.next_u64()),
+            sessions: ShardSessions::new(destination, rng.next_u64()),
             publications: PublicationMarks::new(rng.next_u64()),
             pending: PendingAnswers::new(),
             tickets: Tickets::default(),
@@ -214,20 +223,8 @@ impl Shard {
         self.settings = settings;
     }
 
-    /// Handles the CONNECT of a client that has passed authentication.
+    /// Handles the CONNECT of a client that has passed authentication. It has reached the host at `arrived_at`.
     pub fn handle_connect(
-        &mut self,
-        conn: ConnId,
-        connect: &Connect<'_>,
-        info: ConnInfo,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        self.handle_late_connect(conn, connect, info, now, now, fx);
-    }
-
-    /// Like [`Shard::handle_connect`], for a CONNECT that has reached the host at `arrived_at`.
-    pub fn handle_late_connect(
         &mut self,
         conn: ConnId,
         connect: &Connect<'_>,
@@ -314,15 +311,6 @@ impl Shard {
         }
     }
 
-    /// Restarts the keep-alive timer when part of a packet has arrived, so that a slow client does not time out.
-    pub fn handle_partial_packet(&mut self, conn: ConnId, now: Now) {
-        if let Some(slot) = self.clients.slot_of_conn(conn)
-            && let State::Connected { session, .. } = &mut self.clients[slot].state
-        {
-            session.restart_keep_alive(now);
-        }
-    }
-
     /// Sends queued messages when the output buffer of a connection has capacity again.
     pub fn handle_writable(&mut self, conn: ConnId, fx: &mut impl Effects) {
         if let Some(slot) = self.clients.slot_of_conn(conn) {
@@ -362,6 +350,11 @@ impl Shard {
         &self.clients
     }
 
+    /// The inputs and commands that only concern the timers of one client.
+    pub fn directory_mut(&mut self) -> &mut Directory {
+        &mut self.clients
+    }
+
     /// The queries about subscriptions.
     pub fn subscriptions(&self) -> &Subscriptions {
         &self.subscriptions
@@ -394,14 +387,16 @@ impl Shard {
             ..Gauges::default()
         }
     }
+}
 
-    /// Counts an AUTH packet from a client, and the AUTH packet that has answered it.
-    pub fn count_auth(&mut self) {
-        let stats = &mut self.stats;
-        stats.packets_received += 1;
-        stats.packets_auth_received += 1;
-        stats.packets_sent += 1;
-        stats.packets_auth_sent += 1;
+impl Directory {
+    /// Restarts the keep-alive timer when part of a packet has arrived, so that a slow client does not time out.
+    pub fn handle_partial_packet(&mut self, conn: ConnId, now: Now) {
+        if let Some(slot) = self.slot_of_conn(conn)
+            && let State::Connected { session, .. } = &mut self[slot].state
+        {
+            session.restart_keep_alive(now);
+        }
     }
 }
 
@@ -422,6 +417,15 @@ impl Reporter<'_> {
             Packet::Auth(_) => &mut stats.packets_auth_received,
             _ => return,
         } += 1;
+    }
+
+    /// Counts an AUTH packet from a client, and the AUTH packet that has answered it.
+    pub fn count_auth(&mut self) {
+        let stats = &mut *self.stats;
+        stats.packets_received += 1;
+        stats.packets_auth_received += 1;
+        stats.packets_sent += 1;
+        stats.packets_auth_sent += 1;
     }
 }
 

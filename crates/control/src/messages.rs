@@ -57,18 +57,18 @@ impl ShardInput {
             Self::Claim { peer, ref client, stamp: Some(stamp) } => {
                 shard.handle_peer_claim(peer, client, stamp, now, fx)
             }
-            Self::Claim { peer, ref client, stamp: None } => shard.handle_peer_release(peer, client, now, fx),
+            Self::Claim { peer, ref client, stamp: None } => shard.handoff().handle_peer_release(peer, client, now, fx),
             Self::Handoff { from, ref bytes } => shard.handle_handoff(from, bytes, now, fx),
-            Self::Owners(peer, ref owners) => shard.keep_peer_owners(peer, Arc::clone(owners)),
+            Self::Owners(peer, ref owners) => shard.handoff().keep_peer_owners(peer, Arc::clone(owners)),
             Self::Masked(peer, absence) => shard.handle_peer_down(peer, absence, now, fx),
             Self::Interrupted(peer) => shard.resend_requests_to_peer(peer, now, fx),
             Self::Unmasked(peer, incarnation) => shard.handle_peer_back(peer, incarnation, now, fx),
-            Self::ClaimsKnown(peer) => shard.handle_peer_claims_known(peer, fx),
+            Self::ClaimsKnown(peer) => shard.handoff().handle_peer_claims_known(peer, fx),
             Self::Forgotten(peer) => shard.handle_peer_left(peer, now, fx),
             Self::RoutesIn(ticket) => shard.on_routes_synced(ticket, now, fx),
             Self::Exclusive { ticket, ref granted } => shard.on_exclusive_answered(ticket, granted, now, fx),
             Self::ExclusiveEnded { ticket, ref filter } => shard.end_exclusive_subscription(ticket, filter, fx),
-            Self::Named(peer, _, id) => shard.handle_peer_identity(peer, id.prefix_u64()),
+            Self::Named(peer, _, id) => shard.handoff().handle_peer_identity(peer, id.prefix_u64()),
             Self::Retained(ref tickets, reason) => {
                 tickets.iter().for_each(|it| shard.on_hold_released(*it, reason, now, fx))
             }

@@ -29,10 +29,10 @@ impl ShardTask {
         match self {
             Self::Query(query) => query(shard),
             Self::Evict(count, eviction, reply) => _ = reply.send(shard.evict_clients(count, &eviction, now, fx)),
-            Self::BeginPush(count, recipients) => shard.begin_session_push(count, recipients),
+            Self::BeginPush(count, recipients) => shard.handoff().begin_session_push(count, recipients),
             Self::ContinuePush(batch, reply) => _ = reply.send(shard.continue_session_push(batch, now, fx)),
-            Self::PassOnWills(recipients) => shard.pass_on_wills(&recipients, now, fx),
-            Self::ReplicateAll(reply) => _ = reply.send(shard.replicate_all_sessions()),
+            Self::PassOnWills(recipients) => shard.handoff().pass_on_wills(&recipients, now, fx),
+            Self::ReplicateAll(reply) => _ = reply.send(shard.quorum().replicate_all_sessions()),
             Self::SortOutRefused { messages, is_behind, reply } => {
                 let refuses = |message: &Message| {
                     (is_behind && shard.raft_log().is_for_replicated_sessions(message, shard.subscriptions(), fx))

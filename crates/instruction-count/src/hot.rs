@@ -263,7 +263,7 @@ impl Node {
             grant: None,
             proof: None,
         };
-        self.shard.handle_connect(conn, &connect, info, Now(0), &mut self.effects);
+        self.shard.handle_connect(conn, &connect, info, Now(0), Now(0), &mut self.effects);
     }
 }
 

@@ -23,6 +23,7 @@
 //!
 //! `give.rs` has steps 3 and 6. `merge.rs` handles a client that has a session on both nodes, `peers.rs` has the inputs
 //! from other nodes, and `snapshot.rs` serializes and restores a session. `push.rs` begins a handoff without a client.
+//! `parts.rs` has the view [`Handoff`].
 
 mod absent;
 pub(super) mod dedup;
@@ -32,6 +33,7 @@ pub mod holders;
 mod merge;
 pub(crate) mod migration;
 pub mod owners;
+pub(super) mod parts;
 mod peers;
 pub(super) mod published_wills;
 mod push;
@@ -57,7 +59,7 @@ use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::quorum::adopt::requests::fits_adoption_requests;
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep, FetchingSession, LeavingStep, Transit};
-use crate::{Directory, Effects, RouteSyncScope, Shard};
+use crate::{Directory, Effects, Handoff, RouteSyncScope, Shard};
 
 /// Steps 1 and 2: the new node claims the client id and asks for the session.
 impl Shard {
@@ -77,46 +79,9 @@ impl Shard {
         let stamp = since.advanced_past(owner.map(|(_, stamp)| stamp).unwrap_or_default());
         claim(&self.settings, &id, Some(stamp), fx);
         match owner {
-            Some(owner) => self.ask_for_session(owner, id, pending, stamp, now, fx),
+            Some(owner) => self.handoff().ask_for_session(owner, id, pending, stamp, now, fx),
             None => self.begin_session(id, pending, stamp, now, fx),
         }
-    }
-
-    /// Step 2 of a handoff: requests the session. A client with a clean start waits too, as the old session has to end
-    /// first.
-    fn ask_for_session(
-        &mut self,
-        (from, old_stamp): (Destination, Stamp),
-        id: Arc<str>,
-        pending: PendingConn,
-        stamp: Stamp,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        let conn = pending.conn;
-        fx.pause(conn);
-        let fetching = FetchingSession {
-            from,
-            request: self.rng.next_u64(),
-            stamp,
-            discard: pending.clean_start,
-            may_be_stored: true,
-            waiting: None,
-            give_up_at: now.plus(FETCH_LIMIT_MS),
-            next: None,
-            asked: vec![(from, old_stamp)],
-            offered: None,
-        };
-        let mut client = Client::new(id, &pending, stamp, Transit::Fetching(fetching).into_state(), fx.epoch());
-        // Record the session's owner now, because the connection may end before the session arrives.
-        client.names = pending.login_attributes().map(Box::new);
-        if let Some(Transit::Fetching(fetching)) = client.state.transit_mut() {
-            fetching.waiting = Some(WaitingConn { pending, since: stamp });
-            fetching.send_request(&client.id, fx);
-        }
-        let slot = self.clients.add(client);
-        self.clients.bind_conn(conn, slot);
-        self.clients.arm_timer(slot);
     }
 
     /// The client connects again while its session is being fetched: the older connection is refused.
@@ -158,6 +123,45 @@ impl Shard {
     }
 }
 
+impl Handoff<'_> {
+    /// Step 2 of a handoff: requests the session. A client with a clean start waits too, as the old session has to end
+    /// first.
+    fn ask_for_session(
+        &mut self,
+        (from, old_stamp): (Destination, Stamp),
+        id: Arc<str>,
+        pending: PendingConn,
+        stamp: Stamp,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let conn = pending.conn;
+        fx.pause(conn);
+        let fetching = FetchingSession {
+            from,
+            request: self.rng.next_u64(),
+            stamp,
+            discard: pending.clean_start,
+            may_be_stored: true,
+            waiting: None,
+            give_up_at: now.plus(FETCH_LIMIT_MS),
+            next: None,
+            asked: vec![(from, old_stamp)],
+            offered: None,
+        };
+        let mut client = Client::new(id, &pending, stamp, Transit::Fetching(fetching).into_state(), fx.epoch());
+        // Record the session's owner now, because the connection may end before the session arrives.
+        client.names = pending.login_attributes().map(Box::new);
+        if let Some(Transit::Fetching(fetching)) = client.state.transit_mut() {
+            fetching.waiting = Some(WaitingConn { pending, since: stamp });
+            fetching.send_request(&client.id, fx);
+        }
+        let slot = self.clients.add(client);
+        self.clients.bind_conn(conn, slot);
+        self.clients.arm_timer(slot);
+    }
+}
+
 impl FetchingSession {
     /// The claim of the node to ask after the last one has given no session. `stamp` is the client's present claim.
     fn next_source(&self, id: &str, stamp: Stamp, registry: &ClaimRegistry) -> Option<(Destination, Stamp)> {
@@ -192,7 +196,7 @@ impl Shard {
         if session.is_none() && arriving == Some((from, request, ArrivingStep::Settled)) {
             // The old node has taken the session back. A merge brings the messages that its copy has got since.
             self.finish_incoming_handoff(slot, Vec::new(), now, fx);
-            return self.merge_next_older_session(slot, None, now, fx);
+            return self.handoff().merge_next_older_session(slot, None, now, fx);
         }
         if self.clients.awaits_merge(slot, request) {
             return match session.and_then(MovingSession::decode) {
@@ -227,8 +231,8 @@ impl Shard {
             (Some(_), Some(waiting)) if discards => {
                 // A newer connection with a clean start has arrived meanwhile. The session ends on the old node, which
                 // publishes its will and returns messages to their shared groups.
-                let message = HandoffMessage::Ask { discard: true, stamp };
-                fx.send_handoff(from, &id, &message.encode(&id, self.rng.next_u64()));
+                let message = HandoffMessage::Ask { discard: true, stamp, claimant: &[] };
+                message.send(from, &id, self.rng.next_u64(), fx);
                 self.accept_waiting_connection(slot, waiting, None, now, fx);
             }
             (Some(session), waiting) => self.restore_incoming_session(slot, from, request, session, waiting, now, fx),
@@ -336,7 +340,7 @@ impl Directory {
         let client = &mut self[slot];
         if let Some(arriving) = client.arriving.as_ref().filter(|arriving| !arriving.is_merge) {
             let message = HandoffMessage::Late(client.mailbox.take_qos2());
-            fx.send_handoff(arriving.from, &client.id, &message.encode(&client.id, arriving.request));
+            message.send(arriving.from, &client.id, arriving.request, fx);
         }
     }
 
@@ -399,7 +403,7 @@ impl Shard {
             let id = Arc::clone(&self.clients[slot].id);
             self.session_requested(&id, request, now, fx);
         } else {
-            self.merge_next_older_session(slot, Some(arriving.from), now, fx);
+            self.handoff().merge_next_older_session(slot, Some(arriving.from), now, fx);
         }
     }
 }

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use cluster::Stamp;
+use cluster::{ByteReader, Stamp};
 use config::Zone;
 use model::access::Grant;
-use model::routing::frame::{ByteReader, put_bytes, put_text};
+use model::routing::frame::{put_bytes, put_text};
 use model::{Endpoint, Options};
 use mqtt::{Message, Version};
 

@@ -17,7 +17,7 @@ use crate::clients::client::{Client, State};
 use crate::clients::will::WillPermission;
 use crate::sessions::claims::claim;
 use crate::sessions::quorum::adopt::requests::fits_adoption_requests;
-use crate::{Effects, Shard};
+use crate::{Effects, Quorum, Shard};
 
 pub use imported::ImportedSession;
 pub use stored::{StoredSession, StoredSessions};
@@ -70,12 +70,14 @@ impl Shard {
         self.sessions.registry.expire_soon_if_superseded(slot, now, &mut self.clients);
         self.clients.arm_timer(slot);
     }
+}
 
+impl Quorum<'_> {
     /// Takes the restored sessions that have been adopted, have moved or have ended, and those that belong in memory.
     pub fn take_migration_progress(&mut self) -> MigrationProgress {
-        let outbox = &self.sessions.outbox;
+        let outbox = &*self.outbox;
         let mut progress = MigrationProgress { position: outbox.last_adoption, ..MigrationProgress::default() };
-        self.sessions.stored.retain(|id| {
+        self.stored.retain(|id| {
             let client = self.clients.find(id).map(|slot| &self.clients[slot]);
             let left = client.filter(|client| outbox.should_replicate(client) && !client.is_replicated());
             match left {

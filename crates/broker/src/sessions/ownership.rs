@@ -9,7 +9,7 @@ use std::sync::Arc;
 use cluster::Stamp;
 use config::SessionOwner;
 use consensus::codec;
-use model::access::{AclAnswer, Verdict, WillQuery};
+use model::access::{AclAnswer, Verdict};
 use model::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
 use model::timing::shard::FETCH_LIMIT_MS;
 use model::{Destination, LoginCondition, Settings};
@@ -24,7 +24,7 @@ use crate::sessions::owner_checks::{OwnerCheck, OwnerChecks, OwnerQueryTarget};
 use crate::sessions::resumed_rights::LoginChange;
 use crate::sessions::state::ShardSessions;
 use crate::sessions::transit::SessionRequest;
-use crate::{Effects, Shard};
+use crate::{Effects, Handoff, Shard};
 
 /// The CONNACK reason code for a client that wants the session of another owner.
 pub(super) const REFUSAL: Reason = Reason::ClientIdNotValid;
@@ -224,21 +224,8 @@ impl Shard {
         self.owner_checked((&id, serial), OwnerQueryTarget::Replica, admission, now, fx);
     }
 
-    /// Handles the answers of the back ends to `RaftOutbox::ask_about_resume`.
-    pub(super) fn resume_answered(
-        &mut self,
-        query: &WillQuery,
-        answers: &[AclAnswer],
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        if let Some(check) = self.sessions.owner_checks.take(query.number) {
-            self.judge_resume(query.number, check, answers, now, fx);
-        }
-    }
-
-    /// Ends the wait for the back ends. There are no answers if it has taken too long.
-    fn judge_resume(
+    /// Ends the wait for the answers to `RaftOutbox::ask_about_resume`. There are no answers if it has taken too long.
+    pub(super) fn judge_resume(
         &mut self,
         serial: u64,
         mut check: OwnerCheck,
@@ -318,6 +305,20 @@ impl Shard {
     }
 }
 
+impl Handoff<'_> {
+    /// Keeps the local session, which began first, and tells the peer to end its session with the same client id.
+    fn keep_session_against_peer(&mut self, slot: u32, request: SessionRequest, now: Now, fx: &mut impl Effects) {
+        self.clients[slot].stamp = request.stamp;
+        self.registry.renew_claim(slot, self.clients, self.settings, fx);
+        self.clients.restore_expiry(slot, now, fx);
+        let client = &self.clients[slot];
+        let (id, stamp) = (Arc::clone(&client.id), client.stamp);
+        let end = HandoffMessage::Ask { discard: true, stamp, claimant: &[] };
+        end.send(request.from, &id, self.rng.next_u64(), fx);
+        self.clients.arm_timer(slot);
+    }
+}
+
 impl ShardSessions {
     /// Postpones the expiry of a replicated session whose client is refused: it would be connected otherwise.
     pub(crate) fn hold_session(&mut self, id: &str) {
@@ -359,8 +360,8 @@ fn send_owner_query(
 ) {
     // In a query, `discard` asks for a refusal unless the client is connected.
     let discard = condition == LoginCondition::IsConnected;
-    let query = HandoffMessage::AskAs { discard, stamp: NO_CLAIM, claimant: &claimant.encode() };
-    fx.send_handoff(peer, id, &query.encode(id, serial));
+    let query = HandoffMessage::Ask { discard, stamp: NO_CLAIM, claimant: &claimant.encode() };
+    query.send(peer, id, serial, fx);
 }
 
 impl Client {
@@ -411,21 +412,9 @@ impl Shard {
             client.is_here() && client.stamp < request.stamp && client.info.created_at <= claimant.created_at
         };
         if let Some(slot) = slot.filter(|_| admission == TakeoverDecision::Refuse).filter(has_earlier_right) {
-            self.keep_session_against_peer(slot, request, now, fx);
+            self.handoff().keep_session_against_peer(slot, request, now, fx);
         }
         request.discard |= admission != TakeoverDecision::Admit;
         self.session_requested(id, request, now, fx);
-    }
-
-    /// Keeps the local session, which began first, and tells the peer to end its session with the same client id.
-    fn keep_session_against_peer(&mut self, slot: u32, request: SessionRequest, now: Now, fx: &mut impl Effects) {
-        self.clients[slot].stamp = request.stamp;
-        self.sessions.registry.renew_claim(slot, &mut self.clients, &self.settings, fx);
-        self.clients.restore_expiry(slot, now, fx);
-        let client = &self.clients[slot];
-        let (id, stamp) = (Arc::clone(&client.id), client.stamp);
-        let end = HandoffMessage::Ask { discard: true, stamp };
-        fx.send_handoff(request.from, &id, &end.encode(&id, self.rng.next_u64()));
-        self.clients.arm_timer(slot);
     }
 }

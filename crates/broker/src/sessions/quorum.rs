@@ -2,7 +2,7 @@
 //!
 //! | file | task |
 //! |---|---|
-//! | `outbox`, `group_outbox` | the state of the shard, and its outbox for each session group |
+//! | `parts`, `outbox`, `group_outbox` | [`crate::Quorum`], the state of the shard, and its outbox for each session group |
 //! | `staged_message`, `enqueue`, `batches` | messages and other requests enter the batches of their groups |
 //! | `replicate`, `wait`, `commits` | the answers that wait for a commit |
 //! | `notices`, `division` | the input from the replicas; the change from the undivided group to the twelve groups |
@@ -36,6 +36,7 @@ mod notices;
 mod open;
 mod order;
 pub(super) mod outbox;
+pub(super) mod parts;
 mod pings;
 mod publish;
 mod qos0;

@@ -47,12 +47,11 @@ pub(crate) struct ShardSessions {
 
 impl ShardSessions {
     /// `seed` decides how the claims of peers are hashed.
-    pub(crate) fn new(seed: u64) -> ShardSessions {
-        ShardSessions {
-            registry: ClaimRegistry::new(seed),
-            published_wills: PublishedWills::new(seed),
-            ..Default::default()
-        }
+    pub(crate) fn new(shard: Destination, seed: u64) -> ShardSessions {
+        let mut outbox = RaftOutbox::default();
+        outbox.shard = shard.number();
+        let (registry, published_wills) = (ClaimRegistry::new(seed), PublishedWills::new(seed));
+        ShardSessions { outbox, registry, published_wills, ..Default::default() }
     }
 
     /// The time of the next timer that belongs to no client of the directory.

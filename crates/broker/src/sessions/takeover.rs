@@ -10,7 +10,7 @@ use mqtt::{Now, Reason};
 use crate::clients::client::{Client, State};
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::sessions::transit::Transit;
-use crate::{Effects, Shard};
+use crate::{Directory, Effects, Shard};
 
 impl Shard {
     /// Gives a connection the session of its client id, wherever that is, or a new one.
@@ -42,8 +42,14 @@ impl Shard {
         pending.clean_start |= !known.mountpoint().is_empty() && pending.is_other_tenant_than(known);
         match known.state.transit() {
             Some(Transit::Fetching(_)) => return self.wait_for_incoming_session(slot, pending, now, fx),
-            Some(Transit::Leaving(_)) => return self.wait_for_leaving(slot, pending, now, fx),
-            Some(Transit::Adopting(_)) => return self.wait_for_adoption(slot, pending, fx),
+            Some(Transit::Leaving(_)) => {
+                let replaced = self.handoff().wait_for_leaving(slot, pending, now, fx);
+                return self.reporter().refuse_replaced(replaced, fx);
+            }
+            Some(Transit::Adopting(_)) => {
+                let replaced = self.clients.wait_for_adoption(slot, pending, fx);
+                return self.reporter().refuse_replaced(replaced, fx);
+            }
             Some(Transit::Attaching(_)) | None => {
                 let cause =
                     if pending.clean_start { ConnectionEndCause::Discarded } else { ConnectionEndCause::TakenOver };
@@ -129,12 +135,14 @@ impl Shard {
         self.stats.session_resumed += 1;
         self.complete_connect(slot, &pending, true, now, fx);
     }
+}
 
-    fn wait_for_adoption(&mut self, slot: u32, pending: PendingConn, fx: &mut impl Effects) {
+impl Directory {
+    /// Pauses a new connection until its session is in the Raft log. Returns the connection that has waited before.
+    fn wait_for_adoption(&mut self, slot: u32, pending: PendingConn, fx: &mut impl Effects) -> Option<WaitingConn> {
         fx.pause(pending.conn);
-        self.clients.bind_conn(pending.conn, slot);
+        self.bind_conn(pending.conn, slot);
         let waiting = WaitingConn { pending, since: fx.next_stamp() };
-        let last = self.clients[slot].waiting_conn_mut().and_then(|last| last.replace(waiting));
-        self.reporter().refuse_replaced(last, fx);
+        self[slot].waiting_conn_mut()?.replace(waiting)
     }
 }

@@ -28,20 +28,41 @@ use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::header::{SessionHeader, encode_header};
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::will_copies::has_will_copy_in_log;
+use crate::shard::access::AclCheck;
 use crate::shard::deliver::MessageOrigin;
 use crate::shard::retained_wills::{is_retained_by_same_client, value_of_later_connection, will_stamp};
-use crate::{Directory, Effects, OwnedProfile, Profile, Shard};
+use crate::{Directory, Effects, Handoff, OwnedProfile, Profile, Shard};
 
-/// Wills of clients that are still connected.
-impl Shard {
-    /// The will of a client for the Raft log, if the ACL allows it. The Raft log checks no permission when the will is due.
-    pub(super) fn will_for_log(&mut self, slot: u32, now: Now, fx: &impl Effects) -> Option<request::Will> {
-        let client = &self.clients[slot];
-        let will = client.will.clone().filter(|_| !fx.is_tenant_deleted_since(&client.id, client.info.connected_at));
-        let will = will.filter(|_| self.acl().is_will_allowed(slot, now))?;
-        let new =
-            self.subscriptions.rewritten_message(Some(Profile(&self.clients[slot])), &will.message.view(), fx).ok()?;
-        Some(request::Will { message: CheckedMessage(new.unwrap_or(will.message)), delay: will.delay })
+impl Handoff<'_> {
+    /// Hands some wills of evicted clients to one of these peers, as this node stops. Each is kept until confirmed.
+    pub fn pass_on_wills(&mut self, recipients: &[Destination], now: Now, fx: &mut impl Effects) {
+        let Some(&to) = recipients.get(self.rng.next_u64() as usize % recipients.len().max(1)) else { return };
+        while let Some((client, will)) = self.held_wills.begin_next_transfer(to) {
+            HandoffMessage::Will { due_in_ms: will.due_at.since(now), header: &will.header }.send(to, client, 0, fx);
+        }
+    }
+
+    pub(super) fn will_offered(
+        &mut self,
+        from: Destination,
+        client: &str,
+        header: &[u8],
+        due_at: Now,
+        fx: &mut impl Effects,
+    ) {
+        let Some(SessionHeader { stamp, .. }) = SessionHeader::decode(header) else {
+            self.stats.frames_bad += 1;
+            return;
+        };
+        let is_taken = self.can_accept_offer(header.len() as u64, fx) && !self.held_wills.is_full();
+        if is_taken {
+            self.held_wills.insert(client.into(), HeldWill { stamp, due_at, header: header.into() });
+            let own = self.clients.find(client).map(|slot| self.clients[slot].stamp);
+            if let Some(claim) = own.max(self.registry.owner(client).map(|(_, claim)| claim)) {
+                self.held_wills.cancel_held_will(client, claim, fx);
+            }
+        }
+        HandoffMessage::WillAnswer { is_taken }.send(from, client, 0, fx);
     }
 }
 
@@ -52,7 +73,7 @@ impl Shard {
     pub(super) fn retain_published_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let open = self.clients[slot].will.clone();
         self.sessions.stamp_will_end(slot, &mut self.clients, &self.subscriptions, fx);
-        let will = self.will_for_log(slot, now, fx);
+        let will = self.acl().will_for_log(slot, now, fx);
         self.clients[slot].will = open;
         let Some(will) = will else { return };
         let message = MessageRef { created: fx.epoch(), ..will.message.0.view() };
@@ -74,7 +95,7 @@ impl Shard {
         let group = self.sessions.outbox.group_of(&id);
         let is_known = self.sessions.outbox[group].is_ready() || self.sessions.outbox.wills.stamps.contains_key(&slot);
         if is_known && (has_will_copy_in_log(client) || client.is_replicated()) {
-            let Some(will) = self.will_for_log(slot, now, fx) else { return };
+            let Some(will) = self.acl().will_for_log(slot, now, fx) else { return };
             self.sessions.outbox.wills.stamps.remove(&slot);
             self.sessions
                 .outbox
@@ -100,36 +121,18 @@ impl Shard {
             self.hold_will(slot, now, fx);
         }
     }
+}
 
-    /// Hands some wills of evicted clients to one of these peers, as this node stops. Each is kept until confirmed.
-    pub fn pass_on_wills(&mut self, recipients: &[Destination], now: Now, fx: &mut impl Effects) {
-        let Some(&to) = recipients.get(self.rng.next_u64() as usize % recipients.len().max(1)) else { return };
-        while let Some((client, will)) = self.sessions.held_wills.begin_next_transfer(to) {
-            HandoffMessage::Will { due_in_ms: will.due_at.since(now), header: &will.header }.send(to, client, fx);
-        }
-    }
-
-    pub(super) fn will_offered(
-        &mut self,
-        from: Destination,
-        client: &str,
-        header: &[u8],
-        due_at: Now,
-        fx: &mut impl Effects,
-    ) {
-        let Some(SessionHeader { stamp, .. }) = SessionHeader::decode(header) else {
-            self.stats.frames_bad += 1;
-            return;
-        };
-        let is_taken = self.can_accept_offer(header.len() as u64, fx) && !self.sessions.held_wills.is_full();
-        if is_taken {
-            self.sessions.held_wills.insert(client.into(), HeldWill { stamp, due_at, header: header.into() });
-            let own = self.clients.find(client).map(|slot| self.clients[slot].stamp);
-            if let Some(claim) = own.max(self.sessions.registry.owner(client).map(|(_, claim)| claim)) {
-                self.sessions.held_wills.cancel_held_will(client, claim, fx);
-            }
-        }
-        HandoffMessage::WillAnswer { is_taken }.send(from, client, fx);
+/// Wills of clients that are still connected.
+impl AclCheck<'_> {
+    /// The will of a client for the Raft log, if the ACL allows it. The Raft log checks no permission when the will is due.
+    pub(super) fn will_for_log(&mut self, slot: u32, now: Now, fx: &impl Effects) -> Option<request::Will> {
+        let client = &self.clients[slot];
+        let will = client.will.clone().filter(|_| !fx.is_tenant_deleted_since(&client.id, client.info.connected_at));
+        let will = will.filter(|_| self.is_will_allowed(slot, now))?;
+        let new =
+            self.subscriptions.rewritten_message(Some(Profile(&self.clients[slot])), &will.message.view(), fx).ok()?;
+        Some(request::Will { message: CheckedMessage(new.unwrap_or(will.message)), delay: will.delay })
     }
 }
 
@@ -263,7 +266,7 @@ impl ClaimRegistry {
     /// Makes a client that is connected to a peer announce itself again, as its earlier will has come only now.
     pub(super) fn report_will_to_owner(&self, client: &str, fx: &mut impl Effects) {
         if let Some((peer, claim)) = self.owner(client) {
-            HandoffMessage::WillPublished { claim, is_presumed: false }.send(peer, client, fx);
+            HandoffMessage::WillPublished { claim, is_presumed: false }.send(peer, client, 0, fx);
         }
     }
 
@@ -328,7 +331,7 @@ impl ShardSessions {
         if let Some(PublishedWill { is_presumed, .. }) = self.published_wills.take(client)
             && !self.outbox.is_claimed_for_will(client)
         {
-            HandoffMessage::WillPublished { claim, is_presumed }.send(peer, client, fx);
+            HandoffMessage::WillPublished { claim, is_presumed }.send(peer, client, 0, fx);
         }
         // Discard the will of an older local connection: it would be published after the messages of the newer connection.
         let old = clients.find(client).map(|slot| &mut clients[slot]);
@@ -345,7 +348,7 @@ impl ShardSessions {
         fx: &mut impl Effects,
     ) {
         if self.outbox.is_divided() {
-            self.fence_will(slot, clients, subscriptions);
+            self.fence_will(slot, clients);
         }
         let claim = self.registry.owner(&clients[slot].id).map(|(_, claim)| claim);
         self.registry.stamp_will_end_before(slot, claim, clients, subscriptions, fx);
@@ -357,7 +360,7 @@ impl HeldWills {
         // Tell the peer to which the will is in transit. The client's new connection may have ended when the will arrives,
         // so the peer could not see that the client came back.
         if let Some(peer) = self.cancel(client, claim) {
-            HandoffMessage::WillCancelled(claim).send(peer, client, fx);
+            HandoffMessage::WillCancelled(claim).send(peer, client, 0, fx);
         }
     }
 }

@@ -16,47 +16,20 @@ use crate::shard::events::Reporter;
 use crate::{Directory, Effects, Event, EventKind, Profile, Shard};
 
 /// The parts of a shard that decide whether a client may publish, subscribe or receive.
-pub(crate) struct AclCheck<'a> {
-    pub clients: &'a mut Directory,
-    pub permissions: &'a mut Permissions,
-    pub subscriptions: &'a Subscriptions,
-    pub settings: &'a Settings,
-    pub stats: &'a mut Stats,
+pub struct AclCheck<'a> {
+    pub(crate) clients: &'a mut Directory,
+    pub(crate) permissions: &'a mut Permissions,
+    pub(crate) subscriptions: &'a Subscriptions,
+    pub(crate) settings: &'a Settings,
+    pub(crate) stats: &'a mut Stats,
 }
 
 impl Shard {
+    /// The steps that only concern the rights of clients.
     #[inline(always)]
-    pub(crate) fn acl(&mut self) -> AclCheck<'_> {
+    pub fn acl(&mut self) -> AclCheck<'_> {
         let Shard { clients, permissions, subscriptions, settings, stats, .. } = self;
         AclCheck { clients, permissions, subscriptions, settings, stats }
-    }
-
-    /// Returns the permissions for which a back end must be asked before the shard can handle this packet.
-    pub fn missing_verdicts(&mut self, conn: ConnId, packet: &Packet<'_>, now: Now) -> Vec<(Operation, String)> {
-        let mut acl = self.acl();
-        let subscriptions = acl.subscriptions;
-        acl.collect_missing_verdicts(conn, now, |client, need| match (packet, &client.state) {
-            (Packet::Publish(publish), State::Connected { session, .. }) => {
-                let operation = Operation::Publish { qos: session.message_qos(publish.qos), retain: publish.retain };
-                need(operation, session.topic_of(publish).unwrap_or_default());
-            }
-            (Packet::Subscribe(subscribe), State::Connected { .. }) => {
-                for wanted in subscribe.filters() {
-                    let text = plain_spelling(wanted.filter);
-                    let parsed = check_filter(&text, &client.zone).into_iter();
-                    let rights = parsed.flat_map(|parsed| subscriptions.rights_at_subscribe(client, parsed));
-                    rights.for_each(|filter| need(Operation::Subscribe { qos: wanted.options.qos }, &filter));
-                }
-            }
-            _ => {}
-        })
-    }
-
-    /// Stores the answers of back ends for [`Shard::missing_verdicts`]. The driver can then pass the packet in again.
-    pub fn on_verdicts(&mut self, conn: ConnId, answers: Vec<AclAnswer>) {
-        if let Some(slot) = self.clients.slot_of_conn(conn) {
-            self.clients[slot].acl_cache.get_or_insert_default().add_back_end_answers(answers);
-        }
     }
 
     /// Drops at once the will of a client with attributes, if the ACL denies it. A session is stored without attributes, so
@@ -83,18 +56,6 @@ impl Shard {
         }
         let with_will = self.clients.iter().filter(|(_, client)| client.will.is_some());
         self.sessions.will_sources_changed(with_will.map(|(slot, _)| slot));
-    }
-
-    /// Empties the ACL cache of one client, or of all clients if `client` is `None`.
-    pub fn clear_acl_cache(&mut self, client: Option<&str>) {
-        match client {
-            Some(id) => {
-                if let Some(slot) = self.clients.find(id) {
-                    self.clients[slot].acl_cache = None;
-                }
-            }
-            None => self.clients.iter_mut().for_each(|client| client.acl_cache = None),
-        }
     }
 }
 
@@ -275,6 +236,45 @@ impl AclCheck<'_> {
         let verdict = self.permissions.last_will_verdict(&will, client, self.settings, now, self.stats);
         client.will = Some(will);
         verdict
+    }
+
+    /// Returns the permissions for which a back end must be asked before the shard can handle this packet.
+    pub fn missing_verdicts(&mut self, conn: ConnId, packet: &Packet<'_>, now: Now) -> Vec<(Operation, String)> {
+        let subscriptions = self.subscriptions;
+        self.collect_missing_verdicts(conn, now, |client, need| match (packet, &client.state) {
+            (Packet::Publish(publish), State::Connected { session, .. }) => {
+                let operation = Operation::Publish { qos: session.message_qos(publish.qos), retain: publish.retain };
+                need(operation, session.topic_of(publish).unwrap_or_default());
+            }
+            (Packet::Subscribe(subscribe), State::Connected { .. }) => {
+                for wanted in subscribe.filters() {
+                    let text = plain_spelling(wanted.filter);
+                    let parsed = check_filter(&text, &client.zone).into_iter();
+                    let rights = parsed.flat_map(|parsed| subscriptions.rights_at_subscribe(client, parsed));
+                    rights.for_each(|filter| need(Operation::Subscribe { qos: wanted.options.qos }, &filter));
+                }
+            }
+            _ => {}
+        })
+    }
+
+    /// Stores the answers of back ends for [`AclCheck::missing_verdicts`]. The driver can then pass the packet in again.
+    pub fn on_verdicts(&mut self, conn: ConnId, answers: Vec<AclAnswer>) {
+        if let Some(slot) = self.clients.slot_of_conn(conn) {
+            self.clients[slot].acl_cache.get_or_insert_default().add_back_end_answers(answers);
+        }
+    }
+
+    /// Empties the ACL cache of one client, or of all clients if `client` is `None`.
+    pub fn clear_acl_cache(&mut self, client: Option<&str>) {
+        match client {
+            Some(id) => {
+                if let Some(slot) = self.clients.find(id) {
+                    self.clients[slot].acl_cache = None;
+                }
+            }
+            None => self.clients.iter_mut().for_each(|client| client.acl_cache = None),
+        }
     }
 }
 

@@ -22,20 +22,6 @@ impl Shard {
         self.clients.find_resident_client(client_id).map(|client| self.permissions.cached_answers(client, now))
     }
 
-    /// Replaces the keep-alive of a connected client, in seconds. Returns false if there is no such client, or if it belongs
-    /// to a gateway.
-    pub fn set_keep_alive(&mut self, client_id: &str, seconds: u16, now: Now) -> bool {
-        let Some(slot) = self.clients.find(client_id) else { return false };
-        let client = &mut self.clients[slot];
-        let (State::Connected { session, .. }, None) = (&mut client.state, client.info.listener.gateway) else {
-            return false;
-        };
-        session.set_keep_alive(seconds, &client.zone, now);
-        client.info.keepalive = seconds;
-        self.clients.arm_timer(slot);
-        true
-    }
-
     /// Ends a client and its session. Returns false if there is no such client.
     pub fn kick(&mut self, client_id: &str, now: Now, fx: &mut impl Effects) -> bool {
         self.end_client_and_session(client_id, Reason::AdministrativeAction, ConnectionEndCause::Kicked, now, fx)
@@ -66,7 +52,7 @@ impl Shard {
                     model::abandoned::count_end(&mut drops, client.username(), client.mailbox.len() as u64);
                     self.end_session(slot, SessionChange::Terminated(ConnectionEndCause::Overload.name()), now, fx);
                 }
-                return self.record_external_drops(&drops, fx);
+                return self.reporter().record_external_drops(&drops, fx);
             }
         };
         self.stats.overload_clients += 1;
@@ -208,5 +194,19 @@ impl Directory {
     fn find_resident_client(&self, client_id: &str) -> Option<&Client> {
         let client = &self[self.find(client_id)?];
         client.is_here().then_some(client)
+    }
+
+    /// Replaces the keep-alive of a connected client, in seconds. Returns false if there is no such client, or if it belongs
+    /// to a gateway.
+    pub fn set_keep_alive(&mut self, client_id: &str, seconds: u16, now: Now) -> bool {
+        let Some(slot) = self.find(client_id) else { return false };
+        let client = &mut self[slot];
+        let (State::Connected { session, .. }, None) = (&mut client.state, client.info.listener.gateway) else {
+            return false;
+        };
+        session.set_keep_alive(seconds, &client.zone, now);
+        client.info.keepalive = seconds;
+        self.arm_timer(slot);
+        true
     }
 }

@@ -10,6 +10,7 @@ use crate::clients::client::State;
 use crate::observers::review::{PostponedPacket, UnroutedPublish};
 use crate::routing::targets::{RouteCache, Targets};
 use crate::sessions::PublishAnswer;
+use crate::shard::events::Reporter;
 use crate::{AllowedPackets, Directory, Effects, PostponedMessage, ReviewResult, Shard};
 
 /// Maximum size of payload plus properties that fits into a packet with any topic.
@@ -50,39 +51,12 @@ impl Shard {
             Some(packet) if packet.ack.qos2_packet_id().is_some() => {}
             _ => {
                 self.source.will_of = Some(postponed.client);
-                if let Ok(message) = self.apply_review_result(None, postponed.message, revision, fx) {
+                if let Ok(message) = self.reporter().apply_review_result(None, postponed.message, revision, fx) {
                     self.publish_rewritten(&message.view(), postponed.end, fx);
                 }
                 self.source.will_of = None;
             }
         }
-    }
-
-    /// Applies an external process's decision: returns the message, or counts it as dropped. The driver passes no `client`.
-    pub fn apply_review_result(
-        &mut self,
-        client: Option<u32>,
-        message: Message,
-        revision: ReviewResult,
-        fx: &mut impl Effects,
-    ) -> Result<Message, DropReason> {
-        let reason = match revision {
-            ReviewResult::Keep => return Ok(message),
-            ReviewResult::Drop => DropReason::Intercepted,
-            ReviewResult::Change { topic, payload, qos } => {
-                let fits = topic.len() <= usize::from(u16::MAX)
-                    && mqtt::tenant::is_same_owner(message.view().topic, &topic)
-                    && payload.len() + message.view().properties.raw().len() <= PAYLOAD_BYTES_MAX;
-                match u8::try_from(qos).ok().and_then(QoS::from_bits) {
-                    Some(qos) if fits && valid_new_name(&topic, None) => {
-                        return Ok(MessageRef { topic: &topic, payload: &payload, qos, ..message.view() }.to_message());
-                    }
-                    _ => DropReason::InvalidRevision,
-                }
-            }
-        };
-        self.reporter().record_drop(client, &message.view(), reason, fx);
-        Err(reason)
     }
 
     /// Continues with a PUBLISH, unless it still has to wait for routes or because of its weight.
@@ -114,7 +88,8 @@ impl Shard {
             DropReason::Intercepted => Recipients::default().reason(qos),
             _ => Reason::ImplementationSpecific,
         };
-        let reviewed = original.and_then(|it| self.apply_review_result(Some(slot), it, revision, fx).map_err(answer));
+        let reviewed =
+            original.and_then(|it| self.reporter().apply_review_result(Some(slot), it, revision, fx).map_err(answer));
         match reviewed.as_ref().map(Message::view) {
             outcome if !was_held && self.hold_publish(slot, ack, outcome.as_ref().map_err(|it| **it), now, fx) => {}
             Ok(message) if self.settings.is_delayed(message.topic) => {
@@ -169,6 +144,35 @@ impl Shard {
         self.targets.cache_if_large(&mut routes.targets);
         self.buffers.return_encode_cache(cache);
         self.clients[slot].publisher = publisher;
+    }
+}
+
+impl Reporter<'_> {
+    /// Applies an external process's decision: returns the message, or counts it as dropped. The driver passes no `client`.
+    pub fn apply_review_result(
+        &mut self,
+        client: Option<u32>,
+        message: Message,
+        revision: ReviewResult,
+        fx: &mut impl Effects,
+    ) -> Result<Message, DropReason> {
+        let reason = match revision {
+            ReviewResult::Keep => return Ok(message),
+            ReviewResult::Drop => DropReason::Intercepted,
+            ReviewResult::Change { topic, payload, qos } => {
+                let fits = topic.len() <= usize::from(u16::MAX)
+                    && mqtt::tenant::is_same_owner(message.view().topic, &topic)
+                    && payload.len() + message.view().properties.raw().len() <= PAYLOAD_BYTES_MAX;
+                match u8::try_from(qos).ok().and_then(QoS::from_bits) {
+                    Some(qos) if fits && valid_new_name(&topic, None) => {
+                        return Ok(MessageRef { topic: &topic, payload: &payload, qos, ..message.view() }.to_message());
+                    }
+                    _ => DropReason::InvalidRevision,
+                }
+            }
+        };
+        self.record_drop(client, &message.view(), reason, fx);
+        Err(reason)
     }
 }
 

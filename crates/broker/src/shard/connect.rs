@@ -74,7 +74,7 @@ impl Shard {
             streams.seeks.resume(slot, streams.cursors_of(slot, &self.clients[slot]), epoch);
             self.begin_early_readers(slot, now, fx);
         }
-        let withheld = if is_present { self.check_resumed_queue(slot, rights, fx) } else { Vec::new() };
+        let withheld = if is_present { self.acl().check_resumed_queue(slot, rights, fx) } else { Vec::new() };
         let client = &mut self.clients[slot];
         let mount = client.names.as_ref().and_then(|names| names.mount.as_deref()).unwrap_or_default();
         let State::Connected { session, .. } = &mut client.state else { return };

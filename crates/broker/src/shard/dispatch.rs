@@ -123,13 +123,9 @@ impl Shard {
             self.track_missed_groups(message, &routes.targets, fx);
         }
         let (is_ordered, behind) = match from {
-            Some(slot) if routes.targets.has_log() => self.sessions.track_logged_message(
-                slot,
-                message,
-                routes.targets.logs.any,
-                &mut routes.trail,
-                &self.subscriptions,
-            ),
+            Some(slot) if routes.targets.has_log() => {
+                self.sessions.track_logged_message(slot, message, routes.targets.logs.any, &mut routes.trail)
+            }
             Some(_) => (false, SessionGroups::NONE),
             None => (is_will && self.sessions.is_will_ordered(message, routes.targets.logs.any), SessionGroups::NONE),
         };

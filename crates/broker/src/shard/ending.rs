@@ -6,7 +6,7 @@ use mqtt::session::CloseCause;
 use mqtt::{Now, Reason};
 
 use crate::clients::client::State;
-use crate::{Effects, Shard};
+use crate::{Directory, Effects, Shard};
 
 impl Shard {
     /// Applies a DISCONNECT: the will is dropped unless the client wants it published, and the session expiry may change.
@@ -116,10 +116,13 @@ impl Shard {
             self.end_connection(slot, cause, now, fx);
         }
     }
+}
 
+impl Directory {
     /// Runs the keep-alive timer of a connection, and the timers of its QoS exchanges. An expired keep-alive closes the output.
-    pub(crate) fn run_connection_timers(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let State::Connected { conn, session } = &mut self.clients[slot].state else { return };
+    /// Returns the number of QoS 2 messages whose PUBREL is no longer awaited.
+    pub(crate) fn run_connection_timers(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> usize {
+        let State::Connected { conn, session } = &mut self[slot].state else { return 0 };
         if !fx.is_being_read(*conn, now) {
             // Restart the keep-alive timer: the connection is not being read, so the client's packets may be
             // waiting. [MQTT-3.1.2-22]
@@ -127,7 +130,6 @@ impl Shard {
         }
         let unreleased = session.awaiting_rel_count();
         session.handle_timeouts(now, fx.out(*conn));
-        let given_up = unreleased - session.awaiting_rel_count();
-        self.reporter().record_drops(Some(slot), given_up, DropReason::NotReleased, fx);
+        unreleased - session.awaiting_rel_count()
     }
 }

@@ -37,12 +37,12 @@ pub(crate) struct PublishSource {
 }
 
 /// The parts of a shard that count packets and dropped messages, and report them to observers.
-pub(crate) struct Reporter<'a> {
-    pub clients: &'a mut Directory,
-    pub subscriptions: &'a Subscriptions,
-    pub stats: &'a mut Stats,
-    pub drops: &'a mut Drops,
-    pub source: &'a PublishSource,
+pub struct Reporter<'a> {
+    pub(crate) clients: &'a mut Directory,
+    pub(crate) subscriptions: &'a Subscriptions,
+    pub(crate) stats: &'a mut Stats,
+    pub(crate) drops: &'a mut Drops,
+    pub(crate) source: &'a PublishSource,
 }
 
 impl PublishSource {
@@ -55,8 +55,9 @@ impl PublishSource {
 }
 
 impl Shard {
+    /// The steps that only count and report.
     #[inline(always)]
-    pub(crate) fn reporter(&mut self) -> Reporter<'_> {
+    pub fn reporter(&mut self) -> Reporter<'_> {
         let Shard { clients, subscriptions, stats, drops, source, .. } = self;
         Reporter { clients, subscriptions, stats, drops, source }
     }
@@ -67,25 +68,10 @@ impl Shard {
         self.subscriptions.set_selection(selection);
     }
 
-    /// Reports drops that another component has counted, such as a lane to a peer or the Raft replica.
-    pub fn record_external_drops(&mut self, drops: &Drops, fx: &mut impl Effects) {
-        self.drops.merge(drops);
-        for (reason, tally) in drops.iter() {
-            fx.report_event(Event::Dropped { client: None, message: None, peer: None, reason, count: tally.total() });
-        }
-    }
-
-    /// Reports dropped messages of a shared group. The key of the group may be unknown.
-    pub(crate) fn record_group_drops(&mut self, key: &str, count: usize, reason: DropReason, fx: &mut impl Effects) {
-        let mut drops = Drops::default();
-        drops.add(key, reason, count as u64);
-        self.record_external_drops(&drops, fx);
-    }
-
     /// Takes the counts of the messages that were dropped or refused since the last call.
     pub fn take_drops(&mut self, fx: &mut impl Effects) -> Drops {
         let unlogged = self.sessions.take_drops();
-        self.record_external_drops(&unlogged, fx);
+        self.reporter().record_external_drops(&unlogged, fx);
         std::mem::take(&mut self.drops)
     }
 
@@ -399,6 +385,21 @@ impl Reporter<'_> {
             _ => 0,
         };
         self.record_drops(Some(slot), (client.mailbox.len() + inflight).max(1), reason, fx);
+    }
+
+    /// Reports drops that another component has counted, such as a lane to a peer or the Raft replica.
+    pub fn record_external_drops(&mut self, drops: &Drops, fx: &mut impl Effects) {
+        self.drops.merge(drops);
+        for (reason, tally) in drops.iter() {
+            fx.report_event(Event::Dropped { client: None, message: None, peer: None, reason, count: tally.total() });
+        }
+    }
+
+    /// Reports dropped messages of a shared group. The key of the group may be unknown.
+    pub(crate) fn record_group_drops(&mut self, key: &str, count: usize, reason: DropReason, fx: &mut impl Effects) {
+        let mut drops = Drops::default();
+        drops.add(key, reason, count as u64);
+        self.record_external_drops(&drops, fx);
     }
 }
 

@@ -55,26 +55,6 @@ impl Shard {
         }
     }
 
-    /// Returns the ACL checks of a gateway request that have no verdict yet, like [`Shard::missing_verdicts`].
-    pub fn missing_gateway_verdicts(
-        &mut self,
-        conn: ConnId,
-        control: &Control<'_>,
-        now: Now,
-    ) -> Vec<(Operation, String)> {
-        self.acl().collect_missing_verdicts(conn, now, |client, need| match *control {
-            Control::Authorize { topic, access, .. } => {
-                if let Some((operation, topic)) = acl_request_for(client, topic, access)
-                    && is_checked_for_gateway(client, operation)
-                {
-                    need(operation, topic);
-                }
-            }
-            Control::SetWill(Some(will)) => need(Operation::Publish { qos: will.qos, retain: will.retain }, will.topic),
-            _ => {}
-        })
-    }
-
     fn set_will(&mut self, slot: u32, will: Option<packet::Will<'_>>, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         client.will = will.map(|will| Box::new(Will::new(&will, client.mountpoint(), &client.id, fx.epoch())));
@@ -111,11 +91,6 @@ impl Shard {
                 self.end_if_closing(slot, conn, now, fx);
             }
         }
-    }
-
-    /// Counts messages that still waited in a gateway when their sessions ended.
-    pub fn count_gateway_drops(&mut self, count: usize, fx: &mut impl Effects) {
-        self.reporter().record_drops(None, count, DropReason::Expired, fx);
     }
 }
 
@@ -156,6 +131,26 @@ impl AclCheck<'_> {
             }
         }
     }
+
+    /// Returns the ACL checks of a gateway request that have no verdict yet, like [`AclCheck::missing_verdicts`].
+    pub fn missing_gateway_verdicts(
+        &mut self,
+        conn: ConnId,
+        control: &Control<'_>,
+        now: Now,
+    ) -> Vec<(Operation, String)> {
+        self.collect_missing_verdicts(conn, now, |client, need| match *control {
+            Control::Authorize { topic, access, .. } => {
+                if let Some((operation, topic)) = acl_request_for(client, topic, access)
+                    && is_checked_for_gateway(client, operation)
+                {
+                    need(operation, topic);
+                }
+            }
+            Control::SetWill(Some(will)) => need(Operation::Publish { qos: will.qos, retain: will.retain }, will.topic),
+            _ => {}
+        })
+    }
 }
 
 impl Reporter<'_> {
@@ -172,6 +167,11 @@ impl Reporter<'_> {
         let message =
             MessageRef { topic, payload: &[], properties, qos, retain: false, created, expiry: None, publisher: &[] };
         self.record_drop(Some(slot), &message, reason, fx);
+    }
+
+    /// Counts messages that still waited in a gateway when their sessions ended.
+    pub fn count_gateway_drops(&mut self, count: usize, fx: &mut impl Effects) {
+        self.record_drops(None, count, DropReason::Expired, fx);
     }
 }
 

@@ -93,7 +93,7 @@ impl Shard {
             }
             self.publish_local(&message, fx);
             self.source.follow_up_wait = None;
-            self.sessions.keep_follow_up_with_packet_id(mark, &self.clients, &self.subscriptions, &mut self.source);
+            self.sessions.keep_follow_up_with_packet_id(mark, &self.clients, &mut self.source);
             fx.drain_records(|records| self.log_records(records));
             has_published = true;
         }

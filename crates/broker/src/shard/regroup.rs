@@ -121,7 +121,7 @@ impl Shard {
     pub fn abandon_group_backlog(&mut self, fx: &mut impl Effects) {
         for key in self.group_backlog.keys().cloned().collect::<Vec<_>>() {
             let count = self.group_backlog.take(&key, true).map_or(0, |(_, messages)| messages.len());
-            self.record_group_drops(&key, count, DropReason::NodeStopped, fx);
+            self.reporter().record_group_drops(&key, count, DropReason::NodeStopped, fx);
         }
     }
 }

@@ -9,9 +9,10 @@ use mqtt::{Message, QoS};
 use crate::clients::client::State;
 use crate::clients::mailbox::QueuedMessage;
 use crate::routing::assignments::Via;
-use crate::{Directory, Effects, Shard};
+use crate::shard::access::AclCheck;
+use crate::{Directory, Effects};
 
-impl Shard {
+impl AclCheck<'_> {
     /// Returns the reason why a client must not get a message that has waited for it with this QoS.
     #[inline(never)]
     pub(crate) fn withholding_reason(
@@ -47,33 +48,22 @@ impl Shard {
             .then_some(DropReason::DeliveryNotAuthorized)
     }
 
-    /// Takes the messages that a client must not get out of its inflight window and its mailbox. The caller gives them to
-    /// [`Shard::withhold`].
-    pub(super) fn check_resumed_queue(
+    /// Like [`AclCheck::withholding_reason`], with the ACL for deliveries.
+    pub(crate) fn reason_not_to_resend(
         &mut self,
         slot: u32,
+        message: &Message,
+        qos: u8,
+        via: Via,
         rights: SessionRights,
         fx: &impl Effects,
-    ) -> Vec<(QueuedMessage, DropReason)> {
-        let is_checked = rights == SessionRights::Reduced
-            || self.clients.needs_resume_check(slot, &self.settings)
-            || self.clients.has_barred_messages(slot);
-        if !is_checked && !self.clients[slot].zone.enable_acl {
-            return Vec::new();
-        }
-        let mut withheld = self.check_resumed_inflight(slot, rights, fx);
-        if is_checked {
-            let mut mailbox = std::mem::take(&mut self.clients[slot].mailbox);
-            let reason = |it: &QueuedMessage| self.withholding_reason(slot, &it.message, it.options().qos, rights, fx);
-            for queued in mailbox.extract(|queued| reason(queued).is_some()) {
-                // Only a ban can have ended since the first call.
-                let reason = reason(&queued).unwrap_or(DropReason::PublisherBanned);
-                mailbox.pass_gap_on(&queued.message);
-                withheld.push((queued, reason));
-            }
-            self.clients[slot].mailbox = mailbox;
-        }
-        withheld
+    ) -> Option<DropReason> {
+        self.withholding_reason(slot, message, qos, rights, fx).or_else(|| {
+            let (client, topic) = (&mut self.clients[slot], message.view().topic);
+            let is_denied = self.permissions.denies_delivery(client, self.subscriptions, topic, qos, fx.epoch())
+                && !self.subscriptions.is_topic_assigned(slot, client, topic, via);
+            is_denied.then_some(DropReason::DeliveryNotAuthorized)
+        })
     }
 
     #[cold]
@@ -103,22 +93,33 @@ impl Shard {
         withheld
     }
 
-    /// Like [`Shard::withholding_reason`], with the ACL for deliveries.
-    pub(crate) fn reason_not_to_resend(
+    /// Takes the messages that a client must not get out of its inflight window and its mailbox. The caller gives them to
+    /// [`crate::Shard::withhold`].
+    pub(super) fn check_resumed_queue(
         &mut self,
         slot: u32,
-        message: &Message,
-        qos: u8,
-        via: Via,
         rights: SessionRights,
         fx: &impl Effects,
-    ) -> Option<DropReason> {
-        self.withholding_reason(slot, message, qos, rights, fx).or_else(|| {
-            let (client, topic) = (&mut self.clients[slot], message.view().topic);
-            let is_denied = self.permissions.denies_delivery(client, &self.subscriptions, topic, qos, fx.epoch())
-                && !self.subscriptions.is_topic_assigned(slot, client, topic, via);
-            is_denied.then_some(DropReason::DeliveryNotAuthorized)
-        })
+    ) -> Vec<(QueuedMessage, DropReason)> {
+        let is_checked = rights == SessionRights::Reduced
+            || self.clients.needs_resume_check(slot, self.settings)
+            || self.clients.has_barred_messages(slot);
+        if !is_checked && !self.clients[slot].zone.enable_acl {
+            return Vec::new();
+        }
+        let mut withheld = self.check_resumed_inflight(slot, rights, fx);
+        if is_checked {
+            let mut mailbox = std::mem::take(&mut self.clients[slot].mailbox);
+            let reason = |it: &QueuedMessage| self.withholding_reason(slot, &it.message, it.options().qos, rights, fx);
+            for queued in mailbox.extract(|queued| reason(queued).is_some()) {
+                // Only a ban can have ended since the first call.
+                let reason = reason(&queued).unwrap_or(DropReason::PublisherBanned);
+                mailbox.pass_gap_on(&queued.message);
+                withheld.push((queued, reason));
+            }
+            self.clients[slot].mailbox = mailbox;
+        }
+        withheld
     }
 }
 

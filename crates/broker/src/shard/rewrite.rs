@@ -7,26 +7,10 @@ use mqtt::{Message, MessageRef, tenant};
 
 use crate::clients::client::State;
 use crate::routing::subscriptions::Subscriptions;
-use crate::{ClientNames, Directory, Effects, EventKind, InvalidRewrite, Profile, Rewritable, Rewritten, Shard};
+use crate::shard::events::Reporter;
+use crate::{ClientNames, Directory, Effects, EventKind, InvalidRewrite, Profile, Rewritable, Rewritten};
 
 const TEXT_BYTES_MAX: usize = u16::MAX as usize;
-
-impl Shard {
-    /// Rewrites the topics of messages that the node itself publishes. A message whose topic becomes invalid is dropped.
-    pub fn rewrite_all(&mut self, messages: &mut Vec<Message>, fx: &mut impl Effects) {
-        messages.retain_mut(|message| match self.subscriptions.rewritten_message(None, &message.view(), fx) {
-            Ok(None) => true,
-            Ok(Some(new)) => {
-                *message = new;
-                true
-            }
-            Err(InvalidRewrite) => {
-                self.reporter().record_drop(None, &message.view(), DropReason::InvalidTopic, fx);
-                false
-            }
-        });
-    }
-}
 
 impl Subscriptions {
     /// The rules act on the names of devices, and lead neither into a tenant nor out of it.
@@ -91,5 +75,22 @@ impl Subscriptions {
         let State::Connected { session, .. } = &client.state else { return None };
         let topic = [client.mountpoint(), session.topic_of(publish)?].concat();
         Some(self.rewritten_topic(&topic, Profile(client).into(), fx).ok().flatten().unwrap_or(topic))
+    }
+}
+
+impl Reporter<'_> {
+    /// Rewrites the topics of messages that the node itself publishes. A message whose topic becomes invalid is dropped.
+    pub fn rewrite_all(&mut self, messages: &mut Vec<Message>, fx: &mut impl Effects) {
+        messages.retain_mut(|message| match self.subscriptions.rewritten_message(None, &message.view(), fx) {
+            Ok(None) => true,
+            Ok(Some(new)) => {
+                *message = new;
+                true
+            }
+            Err(InvalidRewrite) => {
+                self.record_drop(None, &message.view(), DropReason::InvalidTopic, fx);
+                false
+            }
+        });
     }
 }

@@ -256,7 +256,7 @@ impl Real {
         let now = self.now();
         // The other program may have the client id: its output is read first.
         let Machine { shard, driver } = &mut self.machines[home];
-        shard.handle_connect(conn, &connect, info, now, driver);
+        shard.handle_connect(conn, &connect, info, now, now, driver);
     }
 
     fn wait(&mut self, ms: u64) {

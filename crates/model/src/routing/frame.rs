@@ -6,7 +6,7 @@
 //! each pick: kind (1), value (8), length of the group's name (2), name, length of its filter (2), filter; the rest is the
 //! message. Numbers are big endian.
 
-pub use cluster::ByteReader;
+use cluster::ByteReader;
 use cluster::Stamp;
 
 use crate::routing::groups::MemberSelector;

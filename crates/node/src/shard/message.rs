@@ -283,7 +283,7 @@ pub enum ShardCommand {
         sessions: Vec<(StoredSession, Arc<Zone>)>,
         reply: Reply<()>,
     },
-    /// See [`broker::Shard::take_migration_progress`].
+    /// See [`broker::Quorum::take_migration_progress`].
     MigrationProgress(Reply<broker::MigrationProgress>),
     /// Disconnects all clients, as a stop does, but keeps the listeners open.
     DisconnectAll,
@@ -291,7 +291,7 @@ pub enum ShardCommand {
     Wipe(Reply<()>),
     /// Replies once the shard has handled all earlier messages and has sent their effects to the other threads.
     Barrier(Reply<()>),
-    /// See [`broker::Shard::count_gateway_drops`].
+    /// See [`broker::Reporter::count_gateway_drops`].
     CountGatewayDrops(usize),
     /// Returns freed memory to the operating system.
     ReleaseMemory,

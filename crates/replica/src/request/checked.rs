@@ -1,6 +1,5 @@
 //! Messages within requests. Their bytes are validated when a request is decoded.
 
-use consensus::codec;
 use consensus::{Blob, JournaledBytes};
 use mqtt::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};

@@ -67,7 +67,7 @@ impl Run<'_> {
             .expect("the node runs")
             .request_replication();
         let workers = self.world.hosts[n].process.iter_mut().flat_map(|process| &mut process.workers);
-        let left = workers.map(|worker| worker.shard.replicate_all_sessions()).sum();
+        let left = workers.map(|worker| worker.shard.quorum().replicate_all_sessions()).sum();
         self.world.drain(n);
         left
     }

@@ -168,7 +168,7 @@ impl World {
             proof: None,
         });
         process.shard_input(shard, now, |shard, now, fx| {
-            shard.handle_late_connect(conn, &connect, info, arrived_at, now, fx);
+            shard.handle_connect(conn, &connect, info, arrived_at, now, fx);
             if fx.control.has_peers() && connect.session_expiry().map_or(!connect.clean_start, |seconds| seconds > 0) {
                 fx.hold_until_routed(conn);
             }

@@ -44,7 +44,7 @@ impl Shard {
             self.sessions.held_wills.cancel_held_will(&id, stamp, fx);
         }
         if self.sessions.outbox.wills.published.contains(&self.clients[slot].id, now) {
-            self.pause_until_applied(slot, now, fx);
+            self.quorum().pause_until_applied(slot, now, fx);
         }
     }
 

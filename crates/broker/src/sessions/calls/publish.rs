@@ -12,7 +12,6 @@ use replica::unreleased::Fingerprint;
 use replica::{PublishOrigin, SessionGroup, SessionGroups};
 
 use crate::clients::client::State;
-use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::{RouteCache, Targets};
 use crate::sessions::handoff::holders::HolderChange;
 use crate::sessions::quorum::outbox::RaftOutbox;
@@ -165,10 +164,9 @@ impl ShardSessions {
         message: &MessageRef<'_>,
         groups: SessionGroups,
         trail: &mut RecentPublishes,
-        subscriptions: &Subscriptions,
     ) -> (bool, SessionGroups) {
         if self.outbox.is_divided() {
-            return self.relays.track_divided_message(slot, message, groups, trail, subscriptions, &mut self.outbox);
+            return self.relays.track_divided_message(slot, message, groups, trail, &mut self.outbox);
         }
         (self.outbox.needs_log_ordering(message, SessionGroups::UNDIVIDED, trail), SessionGroups::NONE)
     }
@@ -198,12 +196,11 @@ impl ShardSessions {
         &mut self,
         mark: PublishMark,
         clients: &Directory,
-        subscriptions: &Subscriptions,
         source: &mut PublishSource,
     ) {
         let recording = &source.recording;
         if let (Some(slot), PublishOrigin::Client(qos)) = (recording.relayed_for, recording.root) {
-            self.relay_follow_up(slot, qos, mark.0, clients, subscriptions, source);
+            self.relay_follow_up(slot, qos, mark.0, clients, source);
         }
     }
 
@@ -358,7 +355,7 @@ impl Shard {
     #[cold]
     pub(crate) fn end_log_ordering(&mut self, slot: u32, trail: &mut RecentPublishes, now: Now, fx: &mut impl Effects) {
         trail.has_ended = false;
-        self.pause_after_publish(slot, trail.groups, now, fx);
+        self.quorum().pause_after_publish(slot, trail.groups, now, fx);
     }
 }
 

@@ -7,13 +7,13 @@ use crate::clients::pending::PendingAction;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::step::{OpaqueStep, SessionStep};
 use crate::sessions::transit::ArrivingStep;
-use crate::{Completion, Effects, RouteSyncScope, Shard};
+use crate::{Completion, Effects, Handoff, RouteSyncScope, Shard};
 
 impl Shard {
     /// Takes a step whose wait has ended.
     pub(crate) fn continue_session_step(&mut self, step: OpaqueStep, now: Now, fx: &mut impl Effects) {
         match step.0 {
-            SessionStep::Settle { slot, request } => self.announce_settled(slot, request, now, fx),
+            SessionStep::Settle { slot, request } => self.handoff().announce_settled(slot, request, now, fx),
             SessionStep::Decline { client, request } => request.refuse(&client, fx),
             SessionStep::Adopt { slot, serial } => self.on_adoption_routed(slot, serial, now, fx),
             SessionStep::Overlap { slot, serial } => self.advance_overlap(slot, serial, now, fx),
@@ -52,14 +52,16 @@ impl Shard {
             None => self.clients.schedule_adoption_flush(slot, now),
         }
     }
+}
 
+impl Handoff<'_> {
     /// Step 5 of a handoff: tells the old node that all nodes know the new routes.
     fn announce_settled(&mut self, slot: u32, request: u64, now: Now, fx: &mut impl Effects) {
         // A stopping node does not confirm the handoff, so that the old node keeps the session.
         let Some(client) = self.clients.get_mut(slot).filter(|_| !self.is_stopping) else { return };
         if let Some(arriving) = client.arriving.as_mut().filter(|a| a.request == request) {
             (arriving.step, arriving.give_up_at) = (ArrivingStep::Settled, now.plus(ARRIVING_LIMIT_MS));
-            fx.send_handoff(arriving.from, &client.id, &HandoffMessage::Settled.encode(&client.id, request));
+            HandoffMessage::Settled.send(arriving.from, &client.id, request, fx);
         }
     }
 }

@@ -39,11 +39,7 @@ impl Shard {
         match client.arriving.as_mut().filter(|a| a.give_up_at <= now) {
             Some(arriving) if arriving.step == ArrivingStep::TakenIn => {
                 arriving.give_up_at = now.plus(STORING_NOTICE_MS);
-                fx.send_handoff(
-                    arriving.from,
-                    &client.id,
-                    &HandoffMessage::Storing.encode(&client.id, arriving.request),
-                );
+                HandoffMessage::Storing.send(arriving.from, &client.id, arriving.request, fx);
             }
             Some(_) => self.finish_incoming_handoff(slot, Vec::new(), now, fx),
             None => {}
@@ -74,7 +70,8 @@ impl Shard {
 
     /// Runs the timers of a connection. `logged` has the packet identifiers for which the Raft log awaits a PUBREL.
     fn expire_connected(&mut self, slot: u32, logged: Vec<u16>, now: Now, fx: &mut impl Effects) {
-        self.run_connection_timers(slot, now, fx);
+        let given_up = self.clients.run_connection_timers(slot, now, fx);
+        self.reporter().record_drops(Some(slot), given_up, crate::DropReason::NotReleased, fx);
         let State::Connected { conn, session } = &self.clients[slot].state else { return };
         for id in logged.into_iter().filter(|id| !session.awaits_pubrel(*id)) {
             self.sessions.outbox.push_session_change(slot, SessionUpdate::Released(id));

@@ -21,7 +21,7 @@ impl Shard {
             client => self.sessions.outbox.remove_will_copy(slot, client),
         }
         if self.clients[slot].is_replicated() {
-            let will = self.will_for_log(slot, now, fx);
+            let will = self.acl().will_for_log(slot, now, fx);
             self.sessions.outbox.push_session_change(slot, SessionUpdate::Will(will));
         }
     }

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use model::ending::NEVER;
 use model::timing::shard::{LEAVING_LIMIT_MS, SHARD_HOP_MS};
 use model::{ConnectionEndCause, SessionChange};
-use mqtt::{Now, Reason};
+use mqtt::Now;
 
-use crate::clients::client::State;
+use crate::clients::client::{Client, State};
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::sessions::claims::claim;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::registry::{AbsenceReason, claim_for_pushed_session};
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{LeavingSession, LeavingStep, SessionRequest, Transit};
-use crate::{Effects, RouteSyncScope, Shard};
+use crate::{Effects, Handoff, RouteSyncScope, Shard};
 
 /// Step 3: the old node gives the session.
 impl Shard {
@@ -51,7 +51,7 @@ impl Shard {
             }
             if leaving.request == request.request {
                 // The link was interrupted, and the new node repeats its request.
-                return send_session_snapshot(self, slot, request, fx);
+                return self.send_session_snapshot(slot, request, fx);
             }
             if matches!(leaving.step, LeavingStep::Settled { .. }) {
                 // The requesting node got the session in an earlier handoff, and the session has ended there.
@@ -125,7 +125,7 @@ impl Shard {
                 self.clients.report_session(slot, SessionChange::TakenOver, &self.subscriptions, fx);
                 // A session in memory moves without waiting for the Raft log, so its will is not late.
                 self.sessions.outbox.releasing.get_mut(client).into_iter().for_each(|it| it.has_will = false);
-                send_session_snapshot(self, slot, request, fx);
+                self.send_session_snapshot(slot, request, fx);
                 self.clients.arm_timer(slot);
             }
             None => self.sessions.outbox.refuse_session(client, request, fx),
@@ -168,24 +168,6 @@ impl Shard {
         self.after_routes_synced(RouteSyncScope::Cluster, SessionStep::Decline { client, request }, now, fx);
     }
 
-    /// Pauses a new connection of a client whose session is being handed off, until the session has left this node.
-    pub(in crate::sessions) fn wait_for_leaving(
-        &mut self,
-        slot: u32,
-        pending: PendingConn,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        let (conn, client) = (pending.conn, &mut self.clients[slot]);
-        let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
-        let claimed = self.sessions.registry.owner(&client.id).map(|(_, stamp)| stamp).unwrap_or_default();
-        let since = pending.backdate(fx.next_stamp(), fx.epoch(), now).advanced_past(claimed.max(leaving.stamp));
-        let last = leaving.next.replace(WaitingConn { pending, since });
-        fx.pause(conn);
-        self.clients.bind_conn(conn, slot);
-        self.reporter().refuse_replaced(last, fx);
-    }
-
     /// Cancels a handoff and keeps the session here, because the new node no longer wants the session, or is lost.
     pub(super) fn cancel_outgoing_handoff(
         &mut self,
@@ -208,7 +190,8 @@ impl Shard {
         leaving.kept.ends_at = (client.expiry != NEVER).then(|| now.plus(left));
         client.state = State::Disconnected(Box::new(std::mem::take(&mut leaving.kept)));
         if let Some(absence) = absence.filter(|_| !had_no_client) {
-            self.mark_qos2_in_doubt(slot, absence, fx);
+            let lost = self.sessions.dedup.mark_qos2_in_doubt(slot, client, absence);
+            self.reporter().record_drops(Some(slot), lost, crate::DropReason::NodeLost, fx);
         }
         for queued in late {
             self.enqueue(slot, queued.clear_id_if_shared(), fx);
@@ -231,13 +214,44 @@ impl Shard {
         fx.resume(conn);
         self.connect_known(slot, waiting.pending, now, fx);
     }
+
+    fn send_session_snapshot(&self, slot: u32, request: SessionRequest, fx: &mut impl Effects) {
+        let Shard { sessions, clients, subscriptions, publications, .. } = self;
+        let id = &clients[slot].id;
+        let snapshot = sessions.dedup.snapshot_session(slot, fx.epoch(), clients, subscriptions, publications);
+        fx.send_session(request.from, id, snapshot.encode_as_handoff(id, request.request));
+    }
 }
 
-fn send_session_snapshot(shard: &Shard, slot: u32, request: SessionRequest, fx: &mut impl Effects) {
-    let Shard { sessions, clients, subscriptions, publications, .. } = shard;
-    let id = &clients[slot].id;
-    let snapshot = sessions.dedup.snapshot_session(slot, fx.epoch(), clients, subscriptions, publications);
-    fx.send_session(request.from, id, snapshot.encode_as_handoff(id, request.request));
+impl Client {
+    /// Keeps a session whose new node still waits for a data lane or its disk. Its client cannot get it back meanwhile, so this
+    /// returns the waiting connection.
+    pub(super) fn await_new_node(&mut self, now: Now) -> Option<WaitingConn> {
+        let Some(Transit::Leaving(leaving)) = self.state.transit_mut() else { return None };
+        leaving.step = LeavingStep::Given { give_up_at: now.plus(LEAVING_LIMIT_MS) };
+        leaving.next.take()
+    }
+}
+
+impl Handoff<'_> {
+    /// Pauses a new connection of a client whose session is being handed off, until the session has left this node. Returns
+    /// the connection that has waited before.
+    pub(in crate::sessions) fn wait_for_leaving(
+        &mut self,
+        slot: u32,
+        pending: PendingConn,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> Option<WaitingConn> {
+        let (conn, client) = (pending.conn, &mut self.clients[slot]);
+        let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return None };
+        let claimed = self.registry.owner(&client.id).map(|(_, stamp)| stamp).unwrap_or_default();
+        let since = pending.backdate(fx.next_stamp(), fx.epoch(), now).advanced_past(claimed.max(leaving.stamp));
+        let last = leaving.next.replace(WaitingConn { pending, since });
+        fx.pause(conn);
+        self.clients.bind_conn(conn, slot);
+        last
+    }
 }
 
 /// Step 6: the old node sends late messages and forgets the session.
@@ -254,21 +268,12 @@ impl Shard {
         self.clients.arm_timer(slot);
     }
 
-    /// Keeps a session whose new node still waits for a data lane or its disk. Its client cannot get it back meanwhile.
-    pub(super) fn await_new_node(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let Some(Transit::Leaving(leaving)) = self.clients[slot].state.transit_mut() else { return };
-        leaving.step = LeavingStep::Given { give_up_at: now.plus(LEAVING_LIMIT_MS) };
-        if let Some(waiting) = leaving.next.take() {
-            self.reporter().refuse_waiting(waiting, Reason::ServerUnavailable, fx);
-        }
-    }
-
     /// Step 6 of a handoff: sends the late messages to the new node, and removes the session.
     pub(in crate::sessions) fn finish_outgoing_handoff(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = self.sessions.remove_client(slot, &mut self.clients, &mut self.subscriptions, fx);
         let Some(Transit::Leaving(leaving)) = client.state.into_transit() else { return };
         let LeavingSession { to, request, late, next, .. } = leaving;
-        fx.send_handoff(to, &client.id, &HandoffMessage::Late(late.into()).encode(&client.id, request));
+        HandoffMessage::Late(late.into()).send(to, &client.id, request, fx);
         claim(&self.settings, &client.id, None, fx);
         if let Some(waiting) = next {
             self.connect_after_handoff(waiting, now, fx);

@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use cluster::ByteReader;
 use model::Destination;
 use model::collections::sorted::{Keyed, SortedSet};
-use model::routing::frame::ByteReader;
 use model::routing::groups::stable_hash;
 use model::routing::routes::Change;
 use mqtt::Now;

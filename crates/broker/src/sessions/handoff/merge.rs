@@ -18,7 +18,7 @@ use model::timing::shard::{ARRIVING_LIMIT_MS, SLOW_HANDOFF_MS};
 use mqtt::session::InflightState;
 use mqtt::{Now, QoS, topic};
 
-use crate::clients::client::{State, unacknowledged_messages};
+use crate::clients::client::{Client, State, unacknowledged_messages};
 use crate::clients::mailbox::QueuedMessage;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::handoff::dedup::MigrationDedup;
@@ -27,45 +27,9 @@ use crate::sessions::handoff::registry::AbsenceReason;
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep};
 use crate::shard::deliver::delivery_qos;
-use crate::{Directory, Effects, RouteSyncScope, Shard};
+use crate::{Directory, Effects, Handoff, RouteSyncScope, Shard};
 
 impl Shard {
-    /// Requests an older session of the client from another node, if one exists. The node `done` is skipped, because its
-    /// session was just received.
-    pub(super) fn merge_next_older_session(
-        &mut self,
-        slot: u32,
-        done: Option<Destination>,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        let Some(client) = self.clients.get_mut(slot) else { return };
-        let stamp = client.stamp;
-        // Only the node with the newest session of the client requests the older sessions.
-        let is_newest = self.sessions.registry.owner(&client.id).is_none_or(|(_, claimed)| claimed < stamp);
-        if client.arriving.is_some() || !client.is_here() || !is_newest || client.is_replicated() {
-            return;
-        }
-        let older = self.sessions.registry.peers_with_older_claim(&client.id, stamp);
-        let mut older = older.into_iter().filter(|destination| Some(*destination) != done);
-        let claimant = &client.encode_claimant(self.settings.session_owner);
-        if client.info.discards_older {
-            for destination in older {
-                let message = HandoffMessage::AskAs { discard: true, stamp, claimant };
-                fx.send_handoff(destination, &client.id, &message.encode(&client.id, self.rng.next_u64()));
-            }
-            return;
-        }
-        let Some(from) = older.next() else { return };
-        let request = self.rng.next_u64();
-        let message = HandoffMessage::AskAs { discard: false, stamp, claimant };
-        fx.send_handoff(from, &client.id, &message.encode(&client.id, request));
-        let arriving = ArrivingSession::new(from, request, ArrivingStep::Asked, now.plus(ARRIVING_LIMIT_MS));
-        client.arriving = Some(Box::new(arriving));
-        self.sessions.dedup.track_publications(slot, []);
-        self.clients.arm_timer(slot);
-    }
-
     /// Merges the messages of an older session into the current one.
     pub(super) fn merge_older_session(
         &mut self,
@@ -122,7 +86,13 @@ impl Shard {
                 }
             };
             if is_owed {
-                match self.withholding_reason(slot, &queued.message, queued.options().qos, SessionRights::Kept, fx) {
+                match self.acl().withholding_reason(
+                    slot,
+                    &queued.message,
+                    queued.options().qos,
+                    SessionRights::Kept,
+                    fx,
+                ) {
                     Some(reason) => self.reporter().record_drop(Some(slot), &queued.message.view(), reason, fx),
                     None => owed.push(queued),
                 }
@@ -153,28 +123,48 @@ impl Shard {
         });
         late
     }
+}
 
-    /// Marks the QoS 2 messages of a handed-off session as in doubt: the new node is lost, and may have delivered them. They
-    /// must not be delivered twice, so they wait until that node is back, and are dropped if it has ended.
-    pub(super) fn mark_qos2_in_doubt(&mut self, slot: u32, absence: AbsenceReason, fx: &mut impl Effects) {
-        let client = &mut self.clients[slot];
-        if let State::Disconnected(kept) = &mut client.state {
-            kept.inflight.mark_qos2_released();
+impl Handoff<'_> {
+    /// Requests an older session of the client from another node, if one exists. The node `done` is skipped, because its
+    /// session was just received.
+    pub(super) fn merge_next_older_session(
+        &mut self,
+        slot: u32,
+        done: Option<Destination>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let Some(client) = self.clients.get_mut(slot) else { return };
+        let stamp = client.stamp;
+        // Only the node with the newest session of the client requests the older sessions.
+        let is_newest = self.registry.owner(&client.id).is_none_or(|(_, claimed)| claimed < stamp);
+        if client.arriving.is_some() || !client.is_here() || !is_newest || client.is_replicated() {
+            return;
         }
-        let in_doubt = client.mailbox.take_qos2();
-        let publications: Vec<PublicationId> = client.mailbox.iter().map(|queued| queued.publication).collect();
-        if absence == AbsenceReason::OutOfReach {
-            self.sessions.dedup.track_all_publications(slot);
-            self.sessions.dedup.track_publications(slot, publications);
-            self.sessions.dedup.keep_in_doubt(slot, in_doubt);
-        } else {
-            self.reporter().record_drops(Some(slot), in_doubt.len(), crate::DropReason::NodeLost, fx);
+        let older = self.registry.peers_with_older_claim(&client.id, stamp);
+        let mut older = older.into_iter().filter(|destination| Some(*destination) != done);
+        let claimant = &client.encode_claimant(self.settings.session_owner);
+        if client.info.discards_older {
+            for destination in older {
+                let message = HandoffMessage::Ask { discard: true, stamp, claimant };
+                message.send(destination, &client.id, self.rng.next_u64(), fx);
+            }
+            return;
         }
+        let Some(from) = older.next() else { return };
+        let request = self.rng.next_u64();
+        let message = HandoffMessage::Ask { discard: false, stamp, claimant };
+        message.send(from, &client.id, request, fx);
+        let arriving = ArrivingSession::new(from, request, ArrivingStep::Asked, now.plus(ARRIVING_LIMIT_MS));
+        client.arriving = Some(Box::new(arriving));
+        self.dedup.track_publications(slot, []);
+        self.clients.arm_timer(slot);
     }
 }
 
 impl Directory {
-    /// True if `request` is the pending session request of [`Shard::merge_next_older_session`].
+    /// True if `request` is the pending session request of [`Handoff::merge_next_older_session`].
     pub(super) fn awaits_merge(&self, slot: u32, request: u64) -> bool {
         let arriving = self[slot].arriving.as_ref();
         arriving.is_some_and(|a| a.step == ArrivingStep::Asked && a.request == request)
@@ -233,5 +223,22 @@ impl MigrationDedup {
             self.track_all_publications(slot);
             self.track_publications(slot, client.mailbox.iter().map(|queued| queued.publication));
         }
+    }
+
+    /// Marks the QoS 2 messages of a handed-off session as in doubt: the new node is lost, and may have delivered them. They
+    /// must not be delivered twice, so they wait until that node is back, and are dropped if it has ended. Returns the
+    /// number of dropped messages.
+    pub(super) fn mark_qos2_in_doubt(&mut self, slot: u32, client: &mut Client, absence: AbsenceReason) -> usize {
+        if let State::Disconnected(kept) = &mut client.state {
+            kept.inflight.mark_qos2_released();
+        }
+        let in_doubt = client.mailbox.take_qos2();
+        if absence != AbsenceReason::OutOfReach {
+            return in_doubt.len();
+        }
+        self.track_all_publications(slot);
+        self.track_publications(slot, client.mailbox.iter().map(|queued| queued.publication));
+        self.keep_in_doubt(slot, in_doubt);
+        0
     }
 }

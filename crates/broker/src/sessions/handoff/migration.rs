@@ -2,9 +2,9 @@
 //! steps are in `handoff.rs`. Every message begins with a version and names the client and the request. Numbers are
 //! big endian.
 
-use cluster::Stamp;
+use cluster::{ByteReader, Stamp};
 use model::ownership::TakeoverDecision;
-use model::routing::frame::{ByteReader, PublicationId, put_bytes, put_text};
+use model::routing::frame::{PublicationId, put_bytes, put_text};
 use model::{ByteChain, Destination, Options};
 use mqtt::Message;
 
@@ -171,19 +171,13 @@ fn decode_messages(reader: &mut ByteReader<'_>) -> Option<Vec<QueuedMessage>> {
 #[derive(Debug)]
 pub(crate) enum HandoffMessage<'a> {
     /// Requests the session of a client that has connected to the sender with the ownership claim `stamp`. With `discard`,
-    /// the session must end instead of moving.
+    /// the session must end instead of moving. `claimant` is an encoded [`model::ownership::Claimant`], or empty.
     Ask {
-        discard: bool,
-        stamp: Stamp,
-    },
-    /// Like `Ask`, with the identity of the client as an encoded [`model::ownership::Claimant`]. If it is
-    /// empty, the message is a plain `Ask`.
-    AskAs {
         discard: bool,
         stamp: Stamp,
         claimant: &'a [u8],
     },
-    /// Says whether the client may take over the session. It answers an `AskAs` that only queries the session's owner.
+    /// Says whether the client may take over the session. It answers an `Ask` that only queries the session's owner.
     /// The bytes are the encoded [`model::ownership::OwnedSubscriptions`], or empty.
     Admission(TakeoverDecision, &'a [u8]),
     /// A session request that is passed on for the node with this key. That node asked the sender, but the sender had
@@ -271,11 +265,7 @@ impl HandoffMessage<'_> {
         put_text(&mut out, client);
         out.extend_from_slice(&request.to_be_bytes());
         match self {
-            HandoffMessage::Ask { discard, stamp } => {
-                out.extend_from_slice(&[ASK, u8::from(*discard)]);
-                out.extend_from_slice(&stamp.encode());
-            }
-            HandoffMessage::AskAs { discard, stamp, claimant } => {
+            HandoffMessage::Ask { discard, stamp, claimant } => {
                 out.extend_from_slice(&[ASK, u8::from(*discard)]);
                 out.extend_from_slice(&stamp.encode());
                 out.extend_from_slice(claimant);
@@ -325,9 +315,9 @@ impl HandoffMessage<'_> {
         out
     }
 
-    /// Sends a message that belongs to no request.
-    pub(crate) fn send(&self, peer: Destination, client: &str, fx: &mut impl Effects) {
-        fx.send_handoff(peer, client, &self.encode(client, 0));
+    /// `request` is 0 for a message that belongs to none.
+    pub(crate) fn send(&self, peer: Destination, client: &str, request: u64, fx: &mut impl Effects) {
+        fx.send_handoff(peer, client, &self.encode(client, request));
     }
 
     /// Returns the client id, the request and the message. `None`: the bytes are malformed.
@@ -340,10 +330,7 @@ impl HandoffMessage<'_> {
         let message = match reader.byte()? {
             ASK => {
                 let (discard, stamp) = (reader.byte()? != 0, Stamp::decode(reader.take(16)?)?);
-                match reader.0 {
-                    [] => HandoffMessage::Ask { discard, stamp },
-                    claimant => HandoffMessage::AskAs { discard, stamp, claimant },
-                }
+                HandoffMessage::Ask { discard, stamp, claimant: reader.0 }
             }
             ADMISSION => HandoffMessage::Admission(*TakeoverDecision::ALL.get(usize::from(reader.byte()?))?, reader.0),
             ASK_FOR => {
@@ -377,14 +364,14 @@ impl FetchingSession {
         // Name the client, so that the old node discards the session of another tenant. An empty claimant means no check.
         let resuming = self.waiting.as_ref().filter(|_| !self.discard);
         let claimant = &resuming.map(|waiting| waiting.pending.as_tenant(|it| it.encode())).unwrap_or_default();
-        let message = HandoffMessage::AskAs { discard: self.discard, stamp: self.stamp, claimant };
-        fx.send_handoff(self.from, client, &message.encode(client, self.request));
+        let message = HandoffMessage::Ask { discard: self.discard, stamp: self.stamp, claimant };
+        message.send(self.from, client, self.request, fx);
     }
 }
 
 impl SessionRequest {
     pub(crate) fn answer(self, client: &str, message: &HandoffMessage<'_>, fx: &mut impl Effects) {
-        fx.send_handoff(self.from, client, &message.encode(client, self.request));
+        message.send(self.from, client, self.request, fx);
     }
 
     /// Answers that this node has no session for the requesting node.
@@ -396,7 +383,7 @@ impl SessionRequest {
     pub(crate) fn forward_to(self, owner: Destination, client: &str, fx: &mut impl Effects) {
         let key = fx.interest().node_key(self.from);
         let message = HandoffMessage::AskFor { key, discard: self.discard, stamp: self.stamp };
-        fx.send_handoff(owner, client, &message.encode(client, self.request));
+        message.send(owner, client, self.request, fx);
     }
 }
 
@@ -404,10 +391,10 @@ impl ArrivingSession {
     /// Tells the old node that it need not keep the session, because the session has ended before the handoff was complete.
     pub(crate) fn abandon(self, client: &str, stamp: Stamp, fx: &mut impl Effects) {
         let message = match self.step {
-            ArrivingStep::Asked => HandoffMessage::Ask { discard: true, stamp },
+            ArrivingStep::Asked => HandoffMessage::Ask { discard: true, stamp, claimant: &[] },
             ArrivingStep::TakenIn | ArrivingStep::Settled => HandoffMessage::Settled,
         };
-        fx.send_handoff(self.from, client, &message.encode(client, self.request));
+        message.send(self.from, client, self.request, fx);
         if let Some(request) = self.next {
             request.refuse(client, fx);
         }
@@ -488,7 +475,7 @@ mod tests {
     fn decoded_handoff_messages_equal_the_encoded_ones_and_truncated_bytes_are_refused() {
         let stamp = Stamp { time: 3, node: 4 };
         for message in [
-            HandoffMessage::Ask { discard: true, stamp },
+            HandoffMessage::Ask { discard: true, stamp, claimant: &[] },
             HandoffMessage::AskFor { key: 5, discard: false, stamp },
             HandoffMessage::Admission(TakeoverDecision::Refuse, &[]),
             HandoffMessage::Give(None),

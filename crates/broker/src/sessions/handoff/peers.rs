@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster::Stamp;
 use model::timing::shard::RELEASED_MS;
 use model::{ConnectionEndCause, Destination, Settings};
-use mqtt::Now;
+use mqtt::{Now, Reason};
 
 use crate::clients::client::Client;
 use crate::sessions::handoff::dedup::MigrationDedup;
@@ -14,7 +14,7 @@ use crate::sessions::handoff::owners::OwnerTable;
 use crate::sessions::handoff::registry::{AbsenceReason, ClaimRegistry};
 use crate::sessions::owner_checks::OwnerQueryTarget;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep, LeavingStep, SessionRequest, Transit};
-use crate::{Effects, Shard};
+use crate::{Effects, Handoff, Shard};
 
 impl Shard {
     /// Handles a message that a peer has sent with [`crate::PeerEffects::send_handoff`], for a client id whose home is this shard.
@@ -25,10 +25,10 @@ impl Shard {
         };
         let slot = self.clients.find(client);
         match (message, slot) {
-            (HandoffMessage::Ask { discard, stamp }, _) => {
+            (HandoffMessage::Ask { discard, stamp, claimant: [] }, _) => {
                 self.session_requested(client, SessionRequest { from, request, discard, stamp }, now, fx);
             }
-            (HandoffMessage::AskAs { discard, stamp, claimant }, _) => {
+            (HandoffMessage::Ask { discard, stamp, claimant }, _) => {
                 let request = SessionRequest { from, request, discard, stamp };
                 self.session_requested_by(client, request, claimant, now, fx);
             }
@@ -46,17 +46,17 @@ impl Shard {
                 self.receive_session(slot, from, request, session, now, fx);
             }
             (HandoffMessage::Storing, slot) => {
-                if let Some(slot) = slot.filter(|slot| self.clients.is_leaving_for(*slot, from, request)) {
-                    self.await_new_node(slot, now, fx);
+                if let Some(slot) = slot.filter(|slot| self.clients.is_leaving_for(*slot, from, request))
+                    && let Some(waiting) = self.clients[slot].await_new_node(now)
+                {
+                    self.reporter().refuse_waiting(waiting, Reason::ServerUnavailable, fx);
                 }
             }
             (HandoffMessage::Settled, Some(slot)) if self.clients.is_leaving_for(slot, from, request) => {
                 self.session_settled(slot, now, fx)
             }
             // This node has given up the handoff, so no late messages will follow.
-            (HandoffMessage::Settled, _) => {
-                fx.send_handoff(from, client, &HandoffMessage::Give(None).encode(client, request))
-            }
+            (HandoffMessage::Settled, _) => HandoffMessage::Give(None).send(from, client, request, fx),
             (HandoffMessage::Late(unsent), Some(slot)) if self.clients.is_leaving_for(slot, from, request) => {
                 self.clients[slot].restore_unsent_qos2(unsent);
             }
@@ -73,10 +73,10 @@ impl Shard {
                     }),
                 }
             }
-            (HandoffMessage::Offer(offer), _) => self.session_offered(from, client, offer, now, fx),
+            (HandoffMessage::Offer(offer), _) => self.handoff().session_offered(from, client, offer, now, fx),
             (HandoffMessage::OfferDeclined, Some(slot)) => self.sessions.pushes.mark_declined(slot, from),
             (HandoffMessage::Will { due_in_ms, header }, _) => {
-                self.will_offered(from, client, header, now.plus(due_in_ms), fx)
+                self.handoff().will_offered(from, client, header, now.plus(due_in_ms), fx)
             }
             (HandoffMessage::WillAnswer { is_taken }, _) => {
                 self.sessions.held_wills.finish_transfer(client, from, is_taken)
@@ -113,28 +113,6 @@ impl Shard {
         self.sessions.will_checks.hurry_due_wills(client, stamp, now, &self.settings, &self.permissions, fx);
     }
 
-    /// A peer has released a client id.
-    pub fn handle_peer_release(&mut self, peer: Destination, client: &str, now: Now, fx: &impl Effects) {
-        let released = self.sessions.registry.release(peer, client);
-        // The claim may have been that of another user behind a split, whose node has never heard of this session.
-        if let Some(slot) = self.clients.find(client)
-            && released > Some(self.clients[slot].stamp)
-            && self.sessions.registry.reconnected_to(client, self.clients[slot].stamp).is_none()
-        {
-            self.clients.restore_expiry(slot, now, fx);
-        }
-        // The peer got the session in a handoff, but has released its client id. Wait briefly before taking the session
-        // back: if it has ended there, a message that says so follows.
-        if let Some(slot) = self.clients.find(client)
-            && let Some(Transit::Leaving(leaving)) = self.clients[slot].state.transit_mut()
-            && (leaving.to, Some(leaving.stamp)) == (peer, released)
-            && let LeavingStep::Given { give_up_at } = &mut leaving.step
-        {
-            *give_up_at = now.plus(RELEASED_MS).min(*give_up_at);
-            self.clients.arm_timer(slot);
-        }
-    }
-
     /// Repeats the unanswered requests to a peer that had wrongly counted this node as down, so that messages to it were
     /// lost. Duplicate requests do no harm.
     pub fn resend_requests_to_peer(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
@@ -162,11 +140,6 @@ impl Shard {
                 repeat_arrival_step(&self.settings, client, arriving, fx);
             }
         }
-    }
-
-    /// Takes the owners of the sessions of a peer, just before [`Shard::handle_peer_down`].
-    pub fn keep_peer_owners(&mut self, peer: Destination, owners: Arc<OwnerTable>) {
-        self.sessions.registry.absent_owners.insert(peer, owners);
     }
 
     /// Handles a peer that no longer serves clients: its client id claims are ignored, and handoffs with it end.
@@ -219,38 +192,14 @@ impl Shard {
         for (client, stamp) in self.sessions.registry.mark_reachable(peer, fx.next_stamp()) {
             if let Some((ended, claimant)) = self.sessions.registry.take_ended_since(&client, stamp) {
                 // The client's newest session has ended here, so the older session on the peer has to end too.
-                let message = HandoffMessage::AskAs { discard: true, stamp: ended, claimant: &claimant };
-                fx.send_handoff(peer, &client, &message.encode(&client, self.rng.next_u64()));
+                let message = HandoffMessage::Ask { discard: true, stamp: ended, claimant: &claimant };
+                message.send(peer, &client, self.rng.next_u64(), fx);
             }
             self.sessions.reconcile_wills(peer, &client, stamp, &mut self.clients, fx);
             self.resolve_claim_conflict(&client, stamp, now, fx);
         }
         self.sessions.dedup.update_partition_state(now, &mut self.sessions.registry);
         self.serve_group_backlog(now, fx);
-    }
-
-    /// Tells the shard which stamps a peer makes: those with `writer` as their [`Stamp::node`].
-    pub fn handle_peer_identity(&mut self, peer: Destination, writer: u64) {
-        self.sessions.registry.set_writer(peer, writer);
-    }
-
-    /// All claims that a peer had at its return have arrived, or the peer is down again.
-    pub fn handle_peer_claims_known(&mut self, peer: Destination, fx: &mut impl Effects) {
-        self.sessions.registry.finish_return(peer);
-        // A third node may have passed a request on to this peer, whose answer was then lost.
-        for (_, client) in self.clients.iter() {
-            if let Some(Transit::Fetching(fetching)) = client.state.transit()
-                && fetching.from != peer
-                && self.sessions.registry.claim_of(peer, &client.id).is_some()
-            {
-                fetching.send_request(&client.id, fx);
-            }
-            if let Some(arriving) = client.arriving.as_ref().filter(|a| a.step == ArrivingStep::Asked && a.from != peer)
-                && self.sessions.registry.claim_of(peer, &client.id).is_some()
-            {
-                repeat_arrival_step(&self.settings, client, arriving, fx);
-            }
-        }
     }
 
     /// A peer has left the cluster.
@@ -265,7 +214,7 @@ impl Shard {
     fn resolve_claim_conflict(&mut self, client: &str, stamp: Stamp, now: Now, fx: &mut impl Effects) {
         let Some(slot) = self.clients.find(client) else { return };
         if self.clients[slot].stamp >= stamp {
-            return self.merge_next_older_session(slot, None, now, fx);
+            return self.handoff().merge_next_older_session(slot, None, now, fx);
         }
         self.close_taken_over(slot, ConnectionEndCause::TakenOver, now, fx);
         let Some(slot) = self.clients.find(client) else { return };
@@ -275,6 +224,59 @@ impl Shard {
             self.reporter().refuse_replaced(waiting, fx);
         }
         self.clients.arm_timer(slot);
+    }
+}
+
+impl Handoff<'_> {
+    /// A peer has released a client id.
+    pub fn handle_peer_release(&mut self, peer: Destination, client: &str, now: Now, fx: &impl Effects) {
+        let released = self.registry.release(peer, client);
+        // The claim may have been that of another user behind a split, whose node has never heard of this session.
+        if let Some(slot) = self.clients.find(client)
+            && released > Some(self.clients[slot].stamp)
+            && self.registry.reconnected_to(client, self.clients[slot].stamp).is_none()
+        {
+            self.clients.restore_expiry(slot, now, fx);
+        }
+        // The peer got the session in a handoff, but has released its client id. Wait briefly before taking the session
+        // back: if it has ended there, a message that says so follows.
+        if let Some(slot) = self.clients.find(client)
+            && let Some(Transit::Leaving(leaving)) = self.clients[slot].state.transit_mut()
+            && (leaving.to, Some(leaving.stamp)) == (peer, released)
+            && let LeavingStep::Given { give_up_at } = &mut leaving.step
+        {
+            *give_up_at = now.plus(RELEASED_MS).min(*give_up_at);
+            self.clients.arm_timer(slot);
+        }
+    }
+
+    /// Takes the owners of the sessions of a peer, just before [`Shard::handle_peer_down`].
+    pub fn keep_peer_owners(&mut self, peer: Destination, owners: Arc<OwnerTable>) {
+        self.registry.absent_owners.insert(peer, owners);
+    }
+
+    /// Tells the shard which stamps a peer makes: those with `writer` as their [`Stamp::node`].
+    pub fn handle_peer_identity(&mut self, peer: Destination, writer: u64) {
+        self.registry.set_writer(peer, writer);
+    }
+
+    /// All claims that a peer had at its return have arrived, or the peer is down again.
+    pub fn handle_peer_claims_known(&mut self, peer: Destination, fx: &mut impl Effects) {
+        self.registry.finish_return(peer);
+        // A third node may have passed a request on to this peer, whose answer was then lost.
+        for (_, client) in self.clients.iter() {
+            if let Some(Transit::Fetching(fetching)) = client.state.transit()
+                && fetching.from != peer
+                && self.registry.claim_of(peer, &client.id).is_some()
+            {
+                fetching.send_request(&client.id, fx);
+            }
+            if let Some(arriving) = client.arriving.as_ref().filter(|a| a.step == ArrivingStep::Asked && a.from != peer)
+                && self.registry.claim_of(peer, &client.id).is_some()
+            {
+                repeat_arrival_step(self.settings, client, arriving, fx);
+            }
+        }
     }
 }
 
@@ -293,9 +295,9 @@ impl MigrationDedup {
 fn repeat_arrival_step(settings: &Settings, client: &Client, arriving: &ArrivingSession, fx: &mut impl Effects) {
     let claimant = &client.encode_claimant(settings.session_owner);
     let message = match arriving.step {
-        ArrivingStep::Asked => HandoffMessage::AskAs { discard: false, stamp: client.stamp, claimant },
+        ArrivingStep::Asked => HandoffMessage::Ask { discard: false, stamp: client.stamp, claimant },
         ArrivingStep::TakenIn => return,
         ArrivingStep::Settled => HandoffMessage::Settled,
     };
-    fx.send_handoff(arriving.from, &client.id, &message.encode(&client.id, arriving.request));
+    message.send(arriving.from, &client.id, arriving.request, fx);
 }

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use cluster::ByteReader;
 use model::access::Grant;
-use model::routing::frame::{ByteReader, PublicationId};
+use model::routing::frame::PublicationId;
 use mqtt::Message;
 use mqtt::session::{InflightEntry, InflightState};
 

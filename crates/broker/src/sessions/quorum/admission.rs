@@ -10,7 +10,7 @@ use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::{Effects, Shard, Ticket};
 
 impl Shard {
-    /// Publishes messages that [`Shard::rewrite_all`] has prepared. Returns the position of the batches that take some of them
+    /// Publishes messages that [`crate::Reporter::rewrite_all`] has prepared. Returns the position of the batches that take some of them
     /// to the Raft logs, if any. Appends the tickets of retained and delayed messages to `writes`.
     pub fn publish_all(
         &mut self,

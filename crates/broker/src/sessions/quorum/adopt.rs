@@ -20,23 +20,12 @@ use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::qos0::state::FlushWaiter;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::sessions::transit::{AdoptingSession, Transit};
-use crate::{Directory, Effects, Shard};
+use crate::{Directory, Effects, Quorum, Shard};
 
 /// Number of client slots that one periodic sweep examines for sessions to move into the Raft log: 10,000 per second.
 const SLOTS_A_SWEEP: u32 = 500;
 
 impl Shard {
-    /// Moves all persistent sessions into the Raft log from now on, whatever their zones say. Returns how many are not there
-    /// yet.
-    pub fn replicate_all_sessions(&mut self) -> usize {
-        self.sessions.outbox.has_unadopted |= !std::mem::replace(&mut self.sessions.outbox.adopts_all, true);
-        let in_memory = self
-            .clients
-            .iter()
-            .filter(|(_, c)| c.is_kept_here() && !matches!(c.state.transit(), Some(Transit::Attaching(_))));
-        in_memory.count().max(usize::from(self.sessions.outbox.has_uncommitted_adoption()))
-    }
-
     /// Starts the move into the Raft log (step 1) for the sessions in the next range of slots.
     pub(super) fn start_next_adoptions(&mut self, now: Now, fx: &mut impl Effects) {
         let outbox = &mut self.sessions.outbox;
@@ -92,7 +81,7 @@ impl Shard {
         }
         (adopting.done_at, adopting.late) = (None, Some(Default::default()));
         let waiter = FlushWaiter::Adoption { slot, serial };
-        self.sessions.outbox.await_flush(group, vec![waiter], now, &mut self.clients, &self.subscriptions);
+        self.sessions.outbox.await_flush(group, vec![waiter], now, &mut self.clients);
     }
 
     pub(super) fn on_adoption_flushed(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
@@ -146,6 +135,19 @@ impl Shard {
     }
 }
 
+impl Quorum<'_> {
+    /// Moves all persistent sessions into the Raft log from now on, whatever their zones say. Returns how many are not there
+    /// yet.
+    pub fn replicate_all_sessions(&mut self) -> usize {
+        self.outbox.has_unadopted |= !std::mem::replace(&mut self.outbox.adopts_all, true);
+        let in_memory = self
+            .clients
+            .iter()
+            .filter(|(_, c)| c.is_kept_here() && !matches!(c.state.transit(), Some(Transit::Attaching(_))));
+        in_memory.count().max(usize::from(self.outbox.has_uncommitted_adoption()))
+    }
+}
+
 impl RaftOutbox {
     /// True if the group of this client id has a leader and space.
     pub(in crate::sessions) fn can_adopt_now(&self, id: &str) -> bool {
@@ -184,4 +186,3 @@ impl Directory {
         }
     }
 }
-

@@ -129,7 +129,7 @@ impl Shard {
         {
             return self.send_attach_request(slot, now, fx);
         }
-        self.sessions.outbox.send_probe(slot, probe, &mut self.clients, &self.subscriptions);
+        self.sessions.outbox.send_probe(slot, probe, &mut self.clients);
     }
 
     pub(super) fn send_attach_request(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
@@ -145,7 +145,7 @@ impl Shard {
             return self.give_up_attaching(slot, Reason::QuotaExceeded, fx);
         }
         let (address, will) =
-            (self.clients.new_attach_address(slot, &self.subscriptions), self.will_for_log(slot, now, fx));
+            (self.clients.new_attach_address(slot, self.sessions.outbox.shard), self.acl().will_for_log(slot, now, fx));
         let (client, mut buffer) = (&self.clients[slot], Vec::new());
         let (clean_start, creates) = (client.info.clean_start, self.sessions.outbox.should_replicate(client));
         self.sessions.outbox.push_request(
@@ -172,7 +172,7 @@ impl Shard {
 
     /// Hands the session of a client whose connection has ended back to the Raft log.
     pub(in crate::sessions) fn detach_replicated_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let (will, expiry) = (self.will_for_log(slot, now, fx), self.clients[slot].expiry);
+        let (will, expiry) = (self.acl().will_for_log(slot, now, fx), self.clients[slot].expiry);
         if let Some(Attachment { group, handle, sent, .. }) = self.sessions.outbox.set_attachment(slot, None) {
             self.sessions
                 .outbox
@@ -191,14 +191,8 @@ impl RaftOutbox {
             || self.may_have_session_or_will(&pending.info.client_id)
     }
 
-    pub(super) fn send_probe(
-        &mut self,
-        slot: u32,
-        probe: SessionProbe,
-        clients: &mut Directory,
-        subscriptions: &Subscriptions,
-    ) {
-        let address = clients.new_attach_address(slot, subscriptions);
+    pub(super) fn send_probe(&mut self, slot: u32, probe: SessionProbe, clients: &mut Directory) {
+        let address = clients.new_attach_address(slot, self.shard);
         self.push_probe(address, Arc::clone(&clients[slot].id), probe);
     }
 
@@ -239,7 +233,7 @@ impl RaftOutbox {
 }
 
 impl Directory {
-    fn new_attach_address(&mut self, slot: u32, subscriptions: &Subscriptions) -> ConnAddress {
+    fn new_attach_address(&mut self, slot: u32, shard: u16) -> ConnAddress {
         debug_assert!(
             matches!(self[slot].state.transit(), Some(Transit::Attaching(_))),
             "the client awaits the answer"
@@ -248,7 +242,7 @@ impl Directory {
         if let Some(Transit::Attaching(attaching)) = self[slot].state.transit_mut() {
             attaching.serial = serial;
         }
-        ConnAddress { shard: subscriptions.destination.number(), slot, serial }
+        ConnAddress { shard, slot, serial }
     }
 
     /// The state of the client in `slot`, if it waits for the Raft log's answer with this serial number.

@@ -207,8 +207,8 @@ impl Shard {
             AfterCommit::Refused => return self.resume_if_connected(slot, serial, now, fx),
             AfterCommit::StandIn => return self.end_stand_in(slot, now, fx),
             AfterCommit::DirectQos0 => {
-                if until <= now {
-                    self.force_direct_path(slot, serial, fx);
+                if until <= now && self.sessions.outbox.force_direct_path(slot, serial) {
+                    self.feed_touched_mailboxes(fx);
                 }
                 return self.sessions.outbox.request_direct_path(slot, serial, now);
             }

@@ -18,7 +18,6 @@ use super::feed::{FetchRequester, GroupReads};
 use super::order::WaitLimit;
 use super::outbox::RaftOutbox;
 use super::wait::{AfterCommit, CommitWait};
-use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::transit::Transit;
 use crate::{Directory, Effects, Shard};
 
@@ -26,11 +25,6 @@ use crate::{Directory, Effects, Shard};
 const VOID_MAX: usize = 4;
 
 impl Shard {
-    pub(super) fn on_divided(&mut self, now: Now, fx: &mut impl Effects) {
-        self.end_undivided(now, fx);
-        self.sessions.outbox.undivided.acknowledge(DivisionAck::Divided);
-    }
-
     pub(super) fn end_undivided(&mut self, now: Now, fx: &mut impl Effects) {
         if self.sessions.outbox.has_undivided_ended {
             return;
@@ -53,7 +47,7 @@ impl Shard {
         }
         self.refuse_waits(void, now, fx);
         unrouted.into_iter().for_each(|wait| self.await_routes_of_subgroup(wait, now, fx));
-        self.sessions.outbox.repeat_probes(&mut self.clients, &self.subscriptions);
+        self.sessions.outbox.repeat_probes(&mut self.clients);
         SessionGroups::SUBGROUPS
             .iter()
             .for_each(|subgroup| self.sessions.outbox.start_fetches(subgroup, &self.clients));
@@ -96,7 +90,7 @@ impl Shard {
         outbox.switch_back.wanted = SessionGroups::NONE;
         outbox.full_buffers.clear();
         self.refuse_waits(void, now, fx);
-        self.sessions.outbox.repeat_probes(&mut self.clients, &self.subscriptions);
+        self.sessions.outbox.repeat_probes(&mut self.clients);
     }
 }
 
@@ -148,7 +142,7 @@ impl RaftOutbox {
     }
 
     /// Repeats the look-ups of all waiting CONNECTs. A look-up has no timeout, and its group may have ended without an answer.
-    fn repeat_probes(&mut self, clients: &mut Directory, subscriptions: &Subscriptions) {
+    fn repeat_probes(&mut self, clients: &mut Directory) {
         let is_attach = |wait: &&CommitWait| matches!(wait.then, AfterCommit::Attach);
         let attaching: BTreeSet<u64> = self.all_waits().filter(is_attach).map(|it| it.serial).collect();
         for slot in clients.slots() {
@@ -156,12 +150,7 @@ impl RaftOutbox {
                 && !attaching.contains(&state.serial)
                 && !state.is_deferred
             {
-                self.send_probe(
-                    slot,
-                    if state.awaits_rival { SessionProbe::Rival } else { state.probe },
-                    clients,
-                    subscriptions,
-                );
+                self.send_probe(slot, if state.awaits_rival { SessionProbe::Rival } else { state.probe }, clients);
             }
         }
     }

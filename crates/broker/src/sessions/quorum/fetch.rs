@@ -214,10 +214,9 @@ impl Shard {
         }
         let options = Options::unpack(item.options);
         let rights = self.sessions.outbox.attachment_mut(slot).map_or(SessionRights::Kept, |own| own.rights);
-        if let Some(reason) = message
-            .as_ref()
-            .and_then(|it| self.reason_not_to_resend(slot, it, options.qos, Via::from_tag(item.group), rights, fx))
-            && let Some(denied) = message.take()
+        if let Some(reason) = message.as_ref().and_then(|it| {
+            self.acl().reason_not_to_resend(slot, it, options.qos, Via::from_tag(item.group), rights, fx)
+        }) && let Some(denied) = message.take()
         {
             if options.qos < 2 {
                 let step = PassStep::after(PassStep::from_affinity(item.affinity));
@@ -290,7 +289,7 @@ impl Shard {
         if rights == SessionRights::Kept && is_new && !self.clients[slot].is_barred_from(message.topic) {
             return false;
         }
-        let reason = self.withholding_reason(slot, &queued.message, queued.options().qos, rights, fx);
+        let reason = self.acl().withholding_reason(slot, &queued.message, queued.options().qos, rights, fx);
         reason.inspect(|reason| self.reporter().record_drop(Some(slot), &message, *reason, fx)).is_some()
     }
 

@@ -15,7 +15,7 @@ use super::outbox::RaftOutbox;
 use crate::clients::client::{Client, State};
 use crate::observers::review::PostponedPacket;
 use crate::routing::subscriptions::Subscriptions;
-use crate::{Directory, Effects, Event, Profile, Shard};
+use crate::{Directory, Effects, Event, Profile, Quorum};
 
 /// Bytes of the held messages of one connection above which it is not read.
 const HELD_BYTES_MAX: usize = 1 << 20;
@@ -23,7 +23,7 @@ const HELD_BYTES_MAX: usize = 1 << 20;
 const CHECKED_MAX: usize = 1_024;
 
 impl RaftOutbox {
-    /// See [`Shard::hold_publish`].
+    /// See [`crate::Shard::hold_publish`].
     #[inline(never)]
     pub(in crate::sessions) fn hold(
         &mut self,
@@ -198,13 +198,13 @@ impl RaftOutbox {
     }
 }
 
-impl Shard {
+impl Quorum<'_> {
     /// Returns true if a PUBLISH that has met a full buffer will wait in this shard, because its client cannot be refused.
     pub fn holds_at_full_buffer(&mut self, conn: ConnId) -> bool {
         let info = self.clients.slot_of_conn(conn).map(|slot| &self.clients[slot].info);
         let waits = info.is_some_and(|it| !it.version.is_v5() && it.listener.gateway.is_none());
-        self.sessions.outbox.holds.may_hold |= waits;
-        self.sessions.outbox.holds.may_postpone |= waits;
+        self.outbox.holds.may_hold |= waits;
+        self.outbox.holds.may_postpone |= waits;
         waits
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use model::routing::groups::Rng;
 use model::{ConnectionEndCause, DropReason, Options};
 use mqtt::{Now, Properties, Reason};
+use replica::division::DivisionAck;
 use replica::notice::{AttachAnswer, CountedSessionEvent, Notice, OF_RUNNING_NODES, ResyncedSession, SessionEvent};
 use replica::queues::queue::packet_id;
 use replica::request::{self, ConnAddress, SessionUpdate};
@@ -26,7 +27,10 @@ impl Shard {
         for notice in notices.list {
             match notice {
                 Notice::Dividing => self.sessions.outbox.on_dividing(now, &mut self.clients, &mut self.rng, fx),
-                Notice::Divided => self.on_divided(now, fx),
+                Notice::Divided => {
+                    self.end_undivided(now, fx);
+                    self.sessions.outbox.undivided.acknowledge(DivisionAck::Divided);
+                }
                 Notice::Undivided => self.on_undivided(now, fx),
                 _ if self.sessions.outbox.has_undivided_ended && !group.is_subgroup() => {}
                 notice => self.receive_notice(group, notice, now, fx),
@@ -112,17 +116,17 @@ impl Shard {
             }
             // During the division, the undivided group takes no more requests for its work queues.
             Notice::Offer { .. } if !self.sessions.outbox.groups().contains(group) => {}
-            Notice::Offer { key, is_in_charge } => self.on_work_offered(group, &key, is_in_charge, now, fx),
-            Notice::Relay(notice) => {
-                self.sessions.on_relay_notice(group, *notice, &mut self.clients, &self.subscriptions, fx)
-            }
+            Notice::Offer { key, is_in_charge } => self.quorum().on_work_offered(group, &key, is_in_charge, now, fx),
+            Notice::Relay(notice) => self.quorum().on_relay_notice(group, *notice, fx),
             Notice::RelaysDrained(number) => {
-                self.sessions.outbox.confirm_relayed_flush(number, &self.subscriptions);
-                self.on_relays_drained(number, now, fx)
+                self.sessions.outbox.confirm_relayed_flush(number);
+                if let Some(wait) = self.sessions.relays.waits.remove(&number) {
+                    self.end_relay_wait(number, wait, now, fx);
+                }
             }
             Notice::DirectQos0(to, end) => self.sessions.outbox.open_direct_path(to.slot, to.serial, end),
             Notice::Flush { index, shards } => {
-                self.sessions.outbox.confirm_flush(group, index, shards, &mut self.clients, &self.subscriptions)
+                self.sessions.outbox.confirm_flush(group, index, shards, &mut self.clients)
             }
             Notice::Flushed(round @ OF_RUNNING_NODES.., _) => self.on_paths_flushed(group, round, now, fx),
             Notice::Flushed(round, queued) => self.on_group_flushed(group, round, queued, now, fx),

@@ -121,7 +121,7 @@ impl Shard {
             self.send_attach_request(slot, now, fx);
         } else if waits && rival_at.is_none() && !has_asked {
             self.clients.attaching_state(slot, serial).into_iter().for_each(|it| it.awaits_rival = true);
-            self.sessions.outbox.send_probe(slot, SessionProbe::Rival, &mut self.clients, &self.subscriptions);
+            self.sessions.outbox.send_probe(slot, SessionProbe::Rival, &mut self.clients);
         } else {
             self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
         }

@@ -12,7 +12,7 @@ use crate::clients::client::State;
 use crate::sessions::handoff::published_wills::PublishedWills;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait, PendingClaimRelease};
-use crate::{Directory, Effects, Shard};
+use crate::{Directory, Effects, Quorum};
 
 /// The time after which a wait for all nodes ends anyway.
 #[derive(Clone, Copy)]
@@ -26,16 +26,7 @@ impl WaitLimit {
     pub const LAG: WaitLimit = WaitLimit { ms: LAG_MS, is_patient: false };
 }
 
-impl Shard {
-    /// Stops reading from a new connection until all nodes have applied the will of the previous one, in each group that wants
-    /// it.
-    #[cold]
-    pub(in crate::sessions) fn pause_until_applied(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let outbox = &self.sessions.outbox;
-        let targets = outbox.resolve(outbox.wills.published.groups_of(&self.clients[slot].id));
-        self.pause_until_will_applied(slot, (now, targets), now, fx);
-    }
-
+impl Quorum<'_> {
     /// The same for a wait that has begun at `since`. A group without a quorum holds up no connection.
     pub(super) fn pause_until_will_applied(
         &mut self,
@@ -44,7 +35,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let outbox = &self.sessions.outbox;
+        let outbox = &*self.outbox;
         let own = SessionGroups::from(outbox.group_of(&self.clients[slot].id));
         // A group that is electing its leader would get the next message before the relayed will.
         let may_commit = |group: SessionGroup| {
@@ -52,10 +43,19 @@ impl Shard {
         };
         let others: SessionGroups = targets.without(own).iter().filter(|group| may_commit(*group)).collect();
         if others.is_empty() || !own.iter().all(may_commit) {
-            self.sessions.outbox.pause_until_applied_in(slot, own, now, &mut self.clients, fx);
+            self.outbox.pause_until_applied_in(slot, own, now, self.clients, fx);
         } else if let Some(wait) = self.pause_until_relayed(slot, others, None, others.union(own), now, fx) {
             wait.will = Some((since, others));
         }
+    }
+
+    /// Stops reading from a new connection until all nodes have applied the will of the previous one, in each group that wants
+    /// it.
+    #[cold]
+    pub(in crate::sessions) fn pause_until_applied(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let outbox = &*self.outbox;
+        let targets = outbox.resolve(outbox.wills.published.groups_of(&self.clients[slot].id));
+        self.pause_until_will_applied(slot, (now, targets), now, fx);
     }
 
     /// Stops reading from a publisher, so that its next messages cannot overtake its last one. That message is either held back
@@ -67,8 +67,8 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let Some(held) = self.sessions.relays.held.take() else {
-            return self.sessions.outbox.pause_until_applied_in(slot, groups, now, &mut self.clients, fx);
+        let Some(held) = self.relays.held.take() else {
+            return self.outbox.pause_until_applied_in(slot, groups, now, self.clients, fx);
         };
         let barriers = if held.ends_ordering { groups } else { SessionGroups::NONE };
         self.pause_until_relayed(slot, held.behind, Some(held), barriers, now, fx);

@@ -62,6 +62,8 @@ pub(super) enum SlowedUntil {
 /// The outboxes of a shard, indexed by [`SessionGroup`]. Before a division, every index gives the undivided group.
 #[derive(Default)]
 pub struct RaftOutbox {
+    /// The number of the shard, by which the replicas address their notices.
+    pub(in crate::sessions) shard: u16,
     pub(super) undivided: GroupOutbox,
     /// Empty until the division begins.
     pub(super) subgroups: Vec<GroupOutbox>,

@@ -90,14 +90,7 @@ impl Shard {
             held.answer = Some((publisher_for_log(client), ack, *ticket.insert(self.tickets.add_hold(ticket))));
         }
         if self.sessions.outbox.is_divided() {
-            self.sessions.await_relayed_records(
-                slot,
-                &mut ticket,
-                now,
-                &mut self.clients,
-                &self.subscriptions,
-                &mut self.tickets,
-            );
+            self.sessions.await_relayed_records(slot, &mut ticket, now, &mut self.clients, &mut self.tickets);
         }
         self.answer_publish_after_log(slot, groups, ack, reason, ticket, now, fx);
         if !lagging.is_empty() {
@@ -106,7 +99,7 @@ impl Shard {
         if let Some(source) = source {
             let of_follow_ups = std::mem::take(&mut self.sessions.relays.follow_up_targets);
             let targets = relayed.map_or(of_follow_ups, |(_, targets)| targets.union(of_follow_ups));
-            self.slow_down_for_relays(slot, source, targets, now, fx);
+            self.quorum().slow_down_for_relays(slot, source, targets, now, fx);
         }
         true
     }

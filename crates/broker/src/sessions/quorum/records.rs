@@ -79,14 +79,9 @@ impl Shard {
                 None => DropReason::NoCapacity,
                 Some(message) => {
                     match relayed {
-                        Some((slot, target)) => self.sessions.relays.relay_record(
-                            slot,
-                            target,
-                            buffer,
-                            message,
-                            &self.subscriptions,
-                            &mut self.sessions.outbox,
-                        ),
+                        Some((slot, target)) => {
+                            self.sessions.relays.relay_record(slot, target, buffer, message, &mut self.sessions.outbox)
+                        }
                         None => outbox.append_record(group, buffer, message),
                     }
                     if is_of_message {

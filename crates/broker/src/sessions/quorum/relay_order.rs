@@ -15,32 +15,13 @@ use replica::{Buffer, LogPosition, SessionGroup, SessionGroups};
 use super::relay_state::{HeldMessage, RelayWait};
 use super::staged_message::StagedMessage;
 use crate::clients::client::State;
-use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::ShardSessions;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::relay_state::ShardRelays;
 use crate::shard::events::PublishSource;
-use crate::{Directory, Effects, Shard, Ticket, Tickets};
+use crate::{Directory, Effects, Quorum, Ticket, Tickets};
 
-impl Shard {
-    /// Stops reading from a publisher for a while if one of its relay queues is long.
-    pub(super) fn slow_down_for_relays(
-        &mut self,
-        slot: u32,
-        source: SessionGroup,
-        targets: SessionGroups,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        let is_long = |target: &SessionGroup| {
-            self.sessions.outbox[source].refusal_reason(RelayLimit::Long.filter(*target)).is_some()
-        };
-        let long: SessionGroups = targets.iter().filter(is_long).collect();
-        if !long.is_empty() {
-            self.pause_until_relayed(slot, long, None, SessionGroups::NONE, now, fx);
-        }
-    }
-
+impl Quorum<'_> {
     /// Stops reading from a client for two waits. First `targets` apply the items that the client's group has queued for them.
     /// Then all nodes apply the requests to the groups in `barriers`. Returns the first wait.
     pub(super) fn pause_until_relayed(
@@ -53,15 +34,32 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> Option<&mut RelayWait> {
         let client = &self.clients[slot];
-        let (serial, source) = (client.serial, self.sessions.outbox.group_of(&client.id));
+        let (serial, source) = (client.serial, self.outbox.group_of(&client.id));
         if let State::Connected { conn, .. } = client.state {
             fx.pause(conn);
         }
         let until = now.plus(LAG_MS);
         let wait = RelayWait { slot, serial, source, until, will: None, held, barriers, ticket: None };
-        let number = self.sessions.await_relays(targets, wait, &mut self.clients, &self.subscriptions);
-        self.sessions.outbox.pause(serial, source, number);
-        self.sessions.relays.waits.get_mut(&number)
+        let number = self.relays.await_relays(targets, wait, self.clients, self.outbox);
+        self.outbox.pause(serial, source, number);
+        self.relays.waits.get_mut(&number)
+    }
+
+    /// Stops reading from a publisher for a while if one of its relay queues is long.
+    pub(super) fn slow_down_for_relays(
+        &mut self,
+        slot: u32,
+        source: SessionGroup,
+        targets: SessionGroups,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let is_long =
+            |target: &SessionGroup| self.outbox[source].refusal_reason(RelayLimit::Long.filter(*target)).is_some();
+        let long: SessionGroups = targets.iter().filter(is_long).collect();
+        if !long.is_empty() {
+            self.pause_until_relayed(slot, long, None, SessionGroups::NONE, now, fx);
+        }
     }
 }
 
@@ -75,7 +73,6 @@ impl ShardRelays {
         message: &MessageRef<'_>,
         groups: SessionGroups,
         trail: &mut RecentPublishes,
-        subscriptions: &Subscriptions,
         outbox: &mut RaftOutbox,
     ) -> (bool, SessionGroups) {
         let (groups, own) = (outbox.resolve(groups), outbox.attachment_mut(slot).map(|own| own.group));
@@ -83,7 +80,7 @@ impl ShardRelays {
         let is_ordered = outbox.needs_log_ordering(message, groups, trail);
         if let Some(source) = own.filter(|_| message.qos == QoS::ExactlyOnce) {
             trail.relayed = trail.relayed.union(groups.without(source.into()));
-            self.fence_relays(source, groups, trail.direct_batch, subscriptions, outbox);
+            self.fence_relays(source, groups, trail.direct_batch, outbox);
             return (false, SessionGroups::NONE);
         }
         trail.direct_batch = outbox.next_batch();
@@ -98,43 +95,29 @@ impl ShardRelays {
         target: SessionGroup,
         buffer: &Buffer,
         record: &[u8],
-        subscriptions: &Subscriptions,
         outbox: &mut RaftOutbox,
     ) {
         let Ok(record) = mqtt::message::decode(record) else { return };
-        let Some(source) = self.begin_relaying(slot, target.into(), subscriptions, outbox) else { return };
+        let Some(source) = self.begin_relaying(slot, target.into(), outbox) else { return };
         let message = MessageRef { publisher: buffer.id.as_bytes(), ..record }.to_message();
         outbox.push_relay_request(source, RelayRequest::Record { target, message: Raw(message.as_bytes()) });
     }
 
     /// Makes a connection relay all its later records and follow-ups, behind those that went directly. The acknowledgement waits
     /// for the `awaited` targets. Returns the group of the connection.
-    fn begin_relaying(
-        &mut self,
-        slot: u32,
-        awaited: SessionGroups,
-        subscriptions: &Subscriptions,
-        outbox: &mut RaftOutbox,
-    ) -> Option<SessionGroup> {
+    fn begin_relaying(&mut self, slot: u32, awaited: SessionGroups, outbox: &mut RaftOutbox) -> Option<SessionGroup> {
         let own = outbox.attachment_mut(slot)?;
         let (source, all) = (own.group, own.record_targets.unwrap_or_default().union(awaited));
         if own.record_targets.replace(all).is_none() {
             let LogPosition { groups, batch } = outbox.latest_position(SessionGroups::SUBGROUPS);
-            self.fence_relays(source, groups, batch, subscriptions, outbox);
+            self.fence_relays(source, groups, batch, outbox);
         }
         Some(source)
     }
 
     /// Makes the next items from `source` wait until each target has committed a batch of this shard.
-    fn fence_relays(
-        &mut self,
-        source: SessionGroup,
-        targets: SessionGroups,
-        batch: u64,
-        subscriptions: &Subscriptions,
-        outbox: &mut RaftOutbox,
-    ) {
-        let shard = subscriptions.destination.number();
+    fn fence_relays(&mut self, source: SessionGroup, targets: SessionGroups, batch: u64, outbox: &mut RaftOutbox) {
+        let shard = outbox.shard;
         for target in targets.without(source.into()).iter().filter(|target| target.is_subgroup() && batch > 0) {
             let is_open = !outbox.is_committed(LogPosition { groups: target.into(), batch });
             if is_open && outbox[target].is_ready() && self.fences.insert((target, batch, source)) {
@@ -143,8 +126,8 @@ impl ShardRelays {
         }
     }
 
-    pub(super) fn lift_fences(&mut self, subscriptions: &Subscriptions, outbox: &mut RaftOutbox) {
-        let (outbox, shard) = (outbox, subscriptions.destination.number());
+    pub(super) fn lift_fences(&mut self, outbox: &mut RaftOutbox) {
+        let shard = outbox.shard;
         let is_over = |&(target, batch, _): &(SessionGroup, u64, _)| {
             let position = LogPosition { groups: target.into(), batch };
             outbox.is_committed(position) || outbox.is_lost(position)
@@ -173,17 +156,31 @@ impl ShardRelays {
         trail.relayed = SessionGroups::NONE;
         self.held = Some(Box::new(HeldMessage { frames, behind, ends_ordering, answer: None }));
     }
+
+    /// Returns the number of the wait.
+    fn await_relays(
+        &mut self,
+        targets: SessionGroups,
+        wait: RelayWait,
+        clients: &mut Directory,
+        outbox: &mut RaftOutbox,
+    ) -> u64 {
+        let (shard, number) = (outbox.shard, clients.next_serial());
+        outbox.push_relay_request(wait.source, RelayRequest::Await { targets, shard, number });
+        self.waits.insert(number, wait);
+        number
+    }
 }
 
 impl ShardSessions {
     /// Keeps the will of a replicated session behind its client's messages that other groups have not committed yet.
-    pub(in crate::sessions) fn fence_will(&mut self, slot: u32, clients: &Directory, subscriptions: &Subscriptions) {
+    pub(in crate::sessions) fn fence_will(&mut self, slot: u32, clients: &Directory) {
         let trail = clients[slot].publisher.as_ref().map(|publisher| &publisher.routes.trail);
         let direct = trail.filter(|trail| trail.direct_batch > 0).map(|trail| (trail.groups, trail.direct_batch));
         if let Some((groups, batch)) = direct
             && let Some(source) = self.outbox.attachment_mut(slot).map(|own| own.group)
         {
-            self.relays.fence_relays(source, groups, batch, subscriptions, &mut self.outbox);
+            self.relays.fence_relays(source, groups, batch, &mut self.outbox);
         }
     }
 
@@ -195,7 +192,6 @@ impl ShardSessions {
         qos: QoS,
         mark: u64,
         clients: &Directory,
-        subscriptions: &Subscriptions,
         origin: &mut PublishSource,
     ) {
         let (serial, outbox) = (clients[slot].serial, &mut self.outbox);
@@ -226,7 +222,6 @@ impl ShardSessions {
         self.relays.begin_relaying(
             slot,
             if qos == QoS::AtLeastOnce { targets } else { SessionGroups::NONE },
-            subscriptions,
             &mut self.outbox,
         );
         self.outbox.staged = staged;
@@ -244,7 +239,6 @@ impl ShardSessions {
         ticket: &mut Option<Ticket>,
         now: Now,
         clients: &mut Directory,
-        subscriptions: &Subscriptions,
         tickets: &mut Tickets,
     ) {
         let Some(own) = self.outbox.attachment_mut(slot) else { return };
@@ -252,26 +246,8 @@ impl ShardSessions {
         let (source, serial, until) = (own.group, clients[slot].serial, now.plus(LAG_MS));
         *ticket = Some(tickets.add_hold(*ticket));
         let (barriers, ticket) = (SessionGroups::NONE, *ticket);
-        self.await_relays(
-            targets,
-            RelayWait { slot, serial, source, until, will: None, held: None, barriers, ticket },
-            clients,
-            subscriptions,
-        );
-    }
-
-    /// Returns the number of the wait.
-    fn await_relays(
-        &mut self,
-        targets: SessionGroups,
-        wait: RelayWait,
-        clients: &mut Directory,
-        subscriptions: &Subscriptions,
-    ) -> u64 {
-        let (shard, number) = (subscriptions.destination.number(), clients.next_serial());
-        self.outbox.push_relay_request(wait.source, RelayRequest::Await { targets, shard, number });
-        self.relays.waits.insert(number, wait);
-        number
+        let wait = RelayWait { slot, serial, source, until, will: None, held: None, barriers, ticket };
+        self.relays.await_relays(targets, wait, clients, &mut self.outbox);
     }
 }
 

@@ -16,12 +16,10 @@ use replica::{SessionGroup, SessionGroups};
 
 use super::feed::{FetchRequester, fill_in_message};
 use super::relay_state::{RelayTransfer, TransferStep};
-use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::Targets;
-use crate::sessions::ShardSessions;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::relay_state::ShardRelays;
-use crate::{Directory, Effects, Shard};
+use crate::{Directory, Effects, Quorum, Shard};
 
 /// Number of offers of the same items after which the shard stops waiting: an unreadable message counts as lost, and a shared one is
 /// sent by the known routes. A deposed leader gets no further offer, so it drops nothing.
@@ -32,7 +30,7 @@ impl Shard {
     #[inline]
     pub(in crate::sessions) fn advance_relays(&mut self, now: Now, fx: &mut impl Effects) {
         if !self.sessions.relays.is_idle() {
-            self.sessions.relays.lift_fences(&self.subscriptions, &mut self.sessions.outbox);
+            self.sessions.relays.lift_fences(&mut self.sessions.outbox);
             self.advance_transfers(fx);
             self.end_relay_waits(now, now, fx);
         }
@@ -87,7 +85,7 @@ impl Shard {
             match &first.message {
                 None if !is_overdue => break,
                 None => {
-                    self.record_group_drops("", 1, DropReason::Damaged, fx);
+                    self.reporter().record_group_drops("", 1, DropReason::Damaged, fx);
                     if target == source {
                         self.sessions.outbox.assign_first_item(source, first, Vec::new());
                         has_proposed = true;
@@ -184,24 +182,17 @@ impl Shard {
     }
 }
 
-impl ShardSessions {
-    pub(super) fn on_relay_notice(
-        &mut self,
-        source: SessionGroup,
-        notice: RelayNotice,
-        clients: &mut Directory,
-        subscriptions: &Subscriptions,
-        fx: &mut impl Effects,
-    ) {
+impl Quorum<'_> {
+    pub(super) fn on_relay_notice(&mut self, source: SessionGroup, notice: RelayNotice, fx: &mut impl Effects) {
         match notice {
             RelayNotice::Offer(offer) => match self.relays.transfers.get_mut(&(source, offer.target)) {
                 Some(transfer) => transfer.next = Some(offer),
-                None => self.relays.begin_transfer(source, offer, clients, &mut self.outbox),
+                None => self.relays.begin_transfer(source, offer, self.clients, self.outbox),
             },
             RelayNotice::LastMemberLeft { key, id, options } => {
                 let is_elsewhere =
                     |group: GroupTargets| group.candidates.iter().any(|c| c.destination != Destination::log(source));
-                if !subscriptions.group_targets_by_key(&key, fx.interest()).is_some_and(is_elsewhere) {
+                if !self.subscriptions.group_targets_by_key(&key, fx.interest()).is_some_and(is_elsewhere) {
                     self.outbox.push_relay_request(source, RelayRequest::Keep { key: &key, id: &id, options });
                 }
             }

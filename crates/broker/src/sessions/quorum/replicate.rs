@@ -13,7 +13,7 @@ use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::quorum::group_outbox::GroupOutbox;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
-use crate::{Directory, Effects, Shard, Ticket};
+use crate::{Directory, Effects, Quorum, Shard, Ticket};
 
 /// Functions that the driver of the shard calls.
 impl Shard {
@@ -28,18 +28,20 @@ impl Shard {
         self.stats.messages_dropped += std::mem::take(&mut self.sessions.outbox.dropped);
         batch.map(|batch| RequestBatch { shard: self.subscriptions.destination.number(), ..batch })
     }
+}
 
-    /// Lets the small batches that are due wait for [`Shard::release_batches`], so that later requests share their commit round
+impl Quorum<'_> {
+    /// Lets the small batches that are due wait for [`Quorum::release_batches`], so that later requests share their commit round
     /// (ADR 0125). Returns true if a batch waits.
     pub fn postpone_batches(&mut self, now: Now) -> bool {
-        let outbox = &mut self.sessions.outbox;
+        let outbox = &mut *self.outbox;
         outbox.flush_staged();
         outbox.subgroups.iter_mut().fold(outbox.undivided.postpone(now), |waits, group| group.postpone(now) | waits)
     }
 
     /// Makes the postponed batches due.
     pub fn release_batches(&mut self) {
-        let outbox = &mut self.sessions.outbox;
+        let outbox = &mut *self.outbox;
         outbox.subgroups.iter_mut().chain([&mut outbox.undivided]).for_each(GroupOutbox::release);
     }
 }

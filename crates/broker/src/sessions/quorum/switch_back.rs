@@ -53,7 +53,7 @@ impl Shard {
                 let of_sessions = slots.into_iter().filter_map(|slot| Some(outbox.attachment_mut(slot)?.group));
                 outbox.switch_back.flush_again = of_sessions.filter(|group| group.is_subgroup()).collect();
                 outbox.switch_back.queued.clear();
-                self.sessions.outbox.flush_groups(self.sessions.outbox.groups(), now, &self.subscriptions);
+                self.sessions.outbox.flush_groups(self.sessions.outbox.groups(), now);
             }
             SwitchBackStep::Flushing => {
                 let slots = std::mem::take(&mut self.sessions.outbox.switch_back.slots);
@@ -113,7 +113,7 @@ impl Shard {
         }
         match std::mem::take(&mut state.flush_again) {
             SessionGroups::NONE => self.finish_switch_back_flush(now, fx),
-            again => self.sessions.outbox.flush_groups(again, now, &self.subscriptions),
+            again => self.sessions.outbox.flush_groups(again, now),
         }
     }
 
@@ -196,11 +196,11 @@ impl Subscriptions {
 }
 
 impl RaftOutbox {
-    fn flush_groups(&mut self, groups: SessionGroups, now: Now, subscriptions: &Subscriptions) {
+    fn flush_groups(&mut self, groups: SessionGroups, now: Now) {
         let state = &mut self.switch_back;
         (state.step, state.due_at) = (SwitchBackStep::Flushing, now.plus(FLUSH_LIMIT_MS));
         (state.round, state.flushing) = (state.round + 1, groups);
-        let flush = Extension::Flush { shard: subscriptions.destination.number(), round: state.round };
+        let flush = Extension::Flush { shard: self.shard, round: state.round };
         groups.iter().for_each(|group| self.push_extension(group, &flush));
     }
 

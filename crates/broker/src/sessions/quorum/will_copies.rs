@@ -20,7 +20,7 @@ const SWEEP_MAX: usize = 4_096;
 impl Shard {
     /// Copies a due will that waits for a back end, if the last answer has allowed it. Returns the stamp of the copy.
     pub(in crate::sessions) fn copy_waiting_will(&mut self, slot: u32, now: Now, fx: &impl Effects) -> Option<u64> {
-        let message = self.will_for_log(slot, now, fx)?.message;
+        let message = self.acl().will_for_log(slot, now, fx)?.message;
         let (client, outbox) = (&self.clients[slot], &mut self.sessions.outbox);
         // The copy of the connection may be removed later, so this one has another stamp.
         let (id, stamp, group) = (&*client.id, client.stamp.time.saturating_sub(1), outbox.group_of(&client.id));
@@ -37,26 +37,24 @@ impl Shard {
     pub(super) fn send_will_copies(&mut self, now: Now, fx: &impl Effects) {
         let groups = self.sessions.outbox.groups().iter();
         let share = SWEEP_MAX / groups.clone().count();
-        groups.for_each(|group| self.send_will_copies_to(group, share, now, fx));
-    }
-
-    fn send_will_copies_to(&mut self, group: SessionGroup, count: usize, now: Now, fx: &impl Effects) {
-        for _ in 0..count {
-            let outbox = &mut self.sessions.outbox[group];
-            if !outbox.has_wills_to_send() || outbox.needs_backpressure() {
-                break;
-            }
-            let Some(slot) = outbox.unsent_wills.pop_first() else { break };
-            let will = self.clients.get(slot).and_then(|client| client.will.as_ref());
-            // A will that still lacks its verdict is scheduled again when the back ends answer.
-            if will.is_some_and(|will| will.permission != WillPermission::Open) {
-                self.send_will_copy(slot, now, fx);
+        for group in groups {
+            for _ in 0..share {
+                let outbox = &mut self.sessions.outbox[group];
+                if !outbox.has_wills_to_send() || outbox.needs_backpressure() {
+                    break;
+                }
+                let Some(slot) = outbox.unsent_wills.pop_first() else { break };
+                let will = self.clients.get(slot).and_then(|client| client.will.as_ref());
+                // A will that still lacks its verdict is scheduled again when the back ends answer.
+                if will.is_some_and(|will| will.permission != WillPermission::Open) {
+                    self.send_will_copy(slot, now, fx);
+                }
             }
         }
     }
 
     fn send_will_copy(&mut self, slot: u32, now: Now, fx: &impl Effects) {
-        let will = self.will_for_log(slot, now, fx);
+        let will = self.acl().will_for_log(slot, now, fx);
         let (client, outbox) = (&self.clients[slot], &mut self.sessions.outbox);
         match will {
             will if client.is_replicated() => outbox.push_session_change(slot, SessionUpdate::Will(will)),

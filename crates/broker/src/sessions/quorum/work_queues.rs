@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use config::SharedStrategy;
 use model::routing::frame::HOPS_MAX;
-use model::routing::groups::{GroupTargets, PassStep, Rng};
+use model::routing::groups::{GroupTargets, PassStep};
 use model::routing::routes::split_shared_filter;
 use model::routing::subscription::Target;
 use model::timing::shard::{OFFER_GAP_MS, WORK_WAIT_MS};
@@ -20,67 +20,12 @@ use replica::{LogPosition, SessionGroup};
 use crate::clients::client::State;
 use crate::clients::mailbox::QueuedMessage;
 use crate::routing::subscriptions::Subscriptions;
-use crate::sessions::ShardSessions;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::relay_state::ShardRelays;
 use crate::shard::deliver::delivery_qos;
-use crate::{Directory, Effects, Event, OwnedProfile, Pressure, Shard};
+use crate::{Directory, Effects, Event, OwnedProfile, Pressure, Quorum, Shard};
 
 impl Shard {
-    /// Handles the notice that a session group has messages in the work queue of a shared group.
-    pub(super) fn on_work_offered(
-        &mut self,
-        source: SessionGroup,
-        key: &Arc<str>,
-        is_in_charge: bool,
-        now: Now,
-        fx: &impl Effects,
-    ) {
-        self.sessions.outbox.request_group_messages(source, key, &self.clients, &self.subscriptions, fx);
-        let has_waited = source.is_subgroup() && self.sessions.relays.record_work_offer(source, key, now);
-        let members = (is_in_charge || has_waited).then(|| self.subscriptions.group_targets_by_key(key, fx.interest()));
-        let Some(members) = members.flatten() else { return };
-        let own = members.candidates.iter().find(|it| it.destination == Destination::log(source)).map(|it| it.count);
-        let to = if members.candidates.is_empty() {
-            if is_in_charge && (!source.is_subgroup() || fx.interest().knowledge().incomplete().is_empty()) {
-                self.sessions.outbox.push_extension(source, &Extension::Abandon(key));
-            }
-            None
-        } else if own.is_some_and(|count| count.online > 0) {
-            let keeps_order = matches!(
-                members.strategy,
-                SharedStrategy::HashClientId | SharedStrategy::HashTopic | SharedStrategy::Sticky
-            );
-            (has_waited && !keeps_order)
-                .then(|| {
-                    self.sessions.group_of_idle_member(
-                        &members,
-                        key,
-                        now,
-                        &self.clients,
-                        &self.subscriptions,
-                        &mut self.rng,
-                    )
-                })
-                .flatten()
-        } else {
-            // Move messages to offline members only if their present session group has no members at all.
-            let (token, is_memberless) = (self.rng.next_u64(), own.is_none());
-            let is_better = |to: &SessionGroup| {
-                let is_online =
-                    members.candidates.iter().any(|it| it.destination == Destination::log(*to) && it.count.online > 0);
-                is_in_charge
-                    && source.is_subgroup()
-                    && self.sessions.outbox[*to].is_ready()
-                    && (is_online || is_memberless)
-            };
-            self.sessions.outbox.choose_session_group(&members, token).filter(is_better)
-        };
-        if let Some(to) = to {
-            self.sessions.outbox.push_relay_request(source, RelayRequest::Move { key, to });
-        }
-    }
-
     pub(super) fn run_read_task(
         &mut self,
         group: SessionGroup,
@@ -92,7 +37,7 @@ impl Shard {
         let next = if task.is_for_observers() { next } else { next.with_gap_told() };
         let Some(queued) = QueuedMessage::from_delivery(next) else {
             let count = usize::from(!task.is_for_observers());
-            return self.record_group_drops("", count, DropReason::Damaged, fx);
+            return self.reporter().record_group_drops("", count, DropReason::Damaged, fx);
         };
         match task {
             FetchPurpose::Orphan { key, hops } => self.redispatch_to_group(&key, &queued.message, hops, fx),
@@ -132,6 +77,64 @@ impl Shard {
     }
 }
 
+impl Quorum<'_> {
+    /// The session group of an idle replicated member on this shard: it has capacity, and no message is queued for it.
+    fn group_of_idle_member(&mut self, members: &GroupTargets, key: &Arc<str>, now: Now) -> Option<SessionGroup> {
+        let groups = &self.subscriptions.groups;
+        let slots = groups.group(groups.find(&members.name, &members.filter)?)?.replicated();
+        let (earlier, later) = slots.split_at(self.rng.below(slots.len().max(1) as u64) as usize);
+        later.iter().chain(earlier).find_map(|slot| {
+            let (group, client) = (self.outbox.attachment_mut(*slot)?.group, &self.clients[*slot]);
+            let offered = self.relays.offered_work.get(&(group, Arc::clone(key)));
+            let has_work =
+                offered.is_some_and(|(_, last)| now.since(*last) < OFFER_GAP_MS) || !client.mailbox.is_empty();
+            let has_capacity =
+                matches!(&client.state, State::Connected { session, .. } if session.has_inflight_capacity());
+            (has_capacity && !has_work && self.outbox[group].is_ready()).then_some(group)
+        })
+    }
+
+    /// Handles the notice that a session group has messages in the work queue of a shared group.
+    pub(super) fn on_work_offered(
+        &mut self,
+        source: SessionGroup,
+        key: &Arc<str>,
+        is_in_charge: bool,
+        now: Now,
+        fx: &impl Effects,
+    ) {
+        self.outbox.request_group_messages(source, key, self.clients, self.subscriptions, fx);
+        let has_waited = source.is_subgroup() && self.relays.record_work_offer(source, key, now);
+        let members = (is_in_charge || has_waited).then(|| self.subscriptions.group_targets_by_key(key, fx.interest()));
+        let Some(members) = members.flatten() else { return };
+        let own = members.candidates.iter().find(|it| it.destination == Destination::log(source)).map(|it| it.count);
+        let to = if members.candidates.is_empty() {
+            if is_in_charge && (!source.is_subgroup() || fx.interest().knowledge().incomplete().is_empty()) {
+                self.outbox.push_extension(source, &Extension::Abandon(key));
+            }
+            None
+        } else if own.is_some_and(|count| count.online > 0) {
+            let keeps_order = matches!(
+                members.strategy,
+                SharedStrategy::HashClientId | SharedStrategy::HashTopic | SharedStrategy::Sticky
+            );
+            (has_waited && !keeps_order).then(|| self.group_of_idle_member(&members, key, now)).flatten()
+        } else {
+            // Move messages to offline members only if their present session group has no members at all.
+            let (token, is_memberless) = (self.rng.next_u64(), own.is_none());
+            let is_better = |to: &SessionGroup| {
+                let is_online =
+                    members.candidates.iter().any(|it| it.destination == Destination::log(*to) && it.count.online > 0);
+                is_in_charge && source.is_subgroup() && self.outbox[*to].is_ready() && (is_online || is_memberless)
+            };
+            self.outbox.choose_session_group(&members, token).filter(is_better)
+        };
+        if let Some(to) = to {
+            self.outbox.push_relay_request(source, RelayRequest::Move { key, to });
+        }
+    }
+}
+
 impl ShardRelays {
     /// Returns true if the queue has had messages for a while.
     fn record_work_offer(&mut self, source: SessionGroup, key: &Arc<str>, now: Now) -> bool {
@@ -144,32 +147,6 @@ impl ShardRelays {
             *first = now;
         }
         now.since(*first) >= WORK_WAIT_MS
-    }
-}
-
-impl ShardSessions {
-    /// The session group of an idle replicated member on this shard: it has capacity, and no message is queued for it.
-    fn group_of_idle_member(
-        &mut self,
-        members: &GroupTargets,
-        key: &Arc<str>,
-        now: Now,
-        clients: &Directory,
-        subscriptions: &Subscriptions,
-        rng: &mut Rng,
-    ) -> Option<SessionGroup> {
-        let groups = &subscriptions.groups;
-        let slots = groups.group(groups.find(&members.name, &members.filter)?)?.replicated();
-        let (earlier, later) = slots.split_at(rng.below(slots.len().max(1) as u64) as usize);
-        later.iter().chain(earlier).find_map(|slot| {
-            let (group, client) = (self.outbox.attachment_mut(*slot)?.group, &clients[*slot]);
-            let offered = self.relays.offered_work.get(&(group, Arc::clone(key)));
-            let has_work =
-                offered.is_some_and(|(_, last)| now.since(*last) < OFFER_GAP_MS) || !client.mailbox.is_empty();
-            let has_capacity =
-                matches!(&client.state, State::Connected { session, .. } if session.has_inflight_capacity());
-            (has_capacity && !has_work && self.outbox[group].is_ready()).then_some(group)
-        })
     }
 }
 

@@ -20,7 +20,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> Option<ConnId> {
         if query.kind == WillQueryKind::Resume {
-            self.resume_answered(&query, answers, now, fx);
+            let check = self.sessions.owner_checks.take(query.number)?;
+            self.judge_resume(query.number, check, answers, now, fx);
             return None;
         }
         self.sessions.will_checks.end_query(query.kind);

@@ -48,7 +48,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> Option<Box<Will>> {
         let will = self.clients[slot].will.take()?;
-        let can_wait = self.can_wait_for_verdict(&self.clients[slot]);
+        let can_wait = self.sessions.will_checks.can_wait_for(&self.clients[slot], self.is_stopping);
         let (client, settings, stats) = (&mut self.clients[slot], &self.settings, &mut self.stats);
         let needs_answer = settings.rechecks_publishers || will.permission == WillPermission::Provisional;
         let verdict = if needs_answer && can_wait && due_at <= now {
@@ -70,10 +70,6 @@ impl Shard {
         None
     }
 
-    fn can_wait_for_verdict(&self, client: &Client) -> bool {
-        client.has_known_login() && !self.is_stopping && !self.sessions.will_checks.is_full()
-    }
-
     /// Removes the will of a replicated session unless the Raft log may publish it.
     pub(in crate::sessions) fn judge_replicated_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
@@ -82,7 +78,10 @@ impl Shard {
         let Some(mut will) = self.take_allowed_will(slot, now.plus(delay_ms), now, fx) else { return };
         will.permission = WillPermission::Granted;
         let client = &self.clients[slot];
-        if delay_ms > 0 && self.settings.rechecks_publishers && self.can_wait_for_verdict(client) {
+        if delay_ms > 0
+            && self.settings.rechecks_publishers
+            && self.sessions.will_checks.can_wait_for(client, self.is_stopping)
+        {
             let ask_at = Some(now.plus(delay_ms - WILL_CHECK_LEAD_MS.min(delay_ms / 4)));
             let due = DueWill::new(Will::clone(&will), client, now.plus(delay_ms));
             self.sessions.will_checks.add_due_will(DueWill { ask_at, is_in_log: true, ..due });
@@ -107,7 +106,7 @@ impl Shard {
             let Some((message, delay)) = header.will.take() else { continue };
             let owner = Client::from_stored_header(client.to_string(), &header, self.settings.zone(&header.zone));
             let due = DueWill::new(Will::from_parts(message, delay, WillPermission::Granted), &owner, now);
-            if self.settings.rechecks_publishers && self.can_wait_for_verdict(&owner) {
+            if self.settings.rechecks_publishers && self.sessions.will_checks.can_wait_for(&owner, self.is_stopping) {
                 self.sessions.will_checks.add_due_will(due);
             } else {
                 self.settle_will(&due, Some(Verdict::Allow), now, fx);
@@ -241,6 +240,10 @@ impl WillChecks {
         let Some((_, due)) = wills.find(|(_, due)| due.has_returned && due.request.is_none()) else { return false };
         due.request = Some(request);
         true
+    }
+
+    fn can_wait_for(&self, client: &Client, is_stopping: bool) -> bool {
+        client.has_known_login() && !is_stopping && !self.is_full()
     }
 }
 

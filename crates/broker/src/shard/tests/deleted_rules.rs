@@ -45,7 +45,7 @@ fn a_packet_whose_rule_is_deleted_gets_the_verdict_of_that_rule_or_of_the_back_e
         let client = harness.connect(0, "c", V5);
         let shard = &mut harness.machines[0].shard;
         shard.set_access(Box::new(Vanishing(reads.into())));
-        if shard.missing_verdicts(client.conn, &packet, Now(0)).is_empty() {
+        if shard.acl().missing_verdicts(client.conn, &packet, Now(0)).is_empty() {
             harness.send(client, PUBLISH);
             assert_eq!(harness.machines[0].shard.stats().client_acl_deny, 1, "{reads}");
         }

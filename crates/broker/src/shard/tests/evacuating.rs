@@ -41,7 +41,7 @@ fn absent(harness: &mut Harness, id: &str, options: ConnectOptions<'_>) {
 /// Node 0 offers sessions to node 1. Nothing is delivered yet.
 fn offer(harness: &mut Harness, count: usize) {
     let m = &mut harness.machines[0];
-    m.shard.begin_session_push(count, vec![Destination::peer(1)]);
+    m.shard.handoff().begin_session_push(count, vec![Destination::peer(1)]);
     m.shard.continue_session_push(count, Now(harness.now), &mut m.driver);
 }
 
@@ -72,7 +72,7 @@ fn evict(harness: &mut Harness, count: usize) -> usize {
 
 fn pass_on_wills(harness: &mut Harness) {
     let m = &mut harness.machines[0];
-    m.shard.pass_on_wills(&[Destination::peer(1)], Now(harness.now), &mut m.driver);
+    m.shard.handoff().pass_on_wills(&[Destination::peer(1)], Now(harness.now), &mut m.driver);
 }
 
 fn stop(harness: &mut Harness) {

@@ -119,7 +119,7 @@ fn the_keep_alive_is_listed_but_not_checked() {
     let mut harness = Harness::new(1, 1);
     harness.zone.server_keepalive = Some(5);
     let (device, _) = connect(&mut harness, Kind::Sn, V5);
-    assert!(!harness.machines[0].shard.set_keep_alive("d", 1, Now(0)));
+    assert!(!harness.machines[0].shard.directory_mut().set_keep_alive("d", 1, Now(0)));
     harness.wait(3_600_000);
     assert_eq!(
         (harness.closed(device), harness.machines[0].shard.directory().client("d").unwrap().keepalive),
@@ -208,12 +208,12 @@ fn the_verdict_of_a_back_end_stays_with_a_new_will() {
     for (verdict, wills) in [(Verdict::Allow, 1), (Verdict::Deny, 0)] {
         let (mut harness, device, watcher) = with_acl(Kind::Sn);
         let (shard, request) = (&mut harness.machines[0].shard, set_will("remote", "x"));
-        let (operation, topic) = shard.missing_gateway_verdicts(device.conn, &request, Now(0)).remove(0);
-        shard.on_verdicts(
+        let (operation, topic) = shard.acl().missing_gateway_verdicts(device.conn, &request, Now(0)).remove(0);
+        shard.acl().on_verdicts(
             device.conn,
             vec![AclAnswer { operation, topic, verdict, failure: None, source: None, back_end: None }],
         );
-        assert_eq!(shard.missing_gateway_verdicts(device.conn, &request, Now(0)), []);
+        assert_eq!(shard.acl().missing_gateway_verdicts(device.conn, &request, Now(0)), []);
         control(&mut harness, device, request);
         harness.wait(3_600_000);
         harness.lose(device);

@@ -136,16 +136,16 @@ fn postponed_requests_share_one_batch_that_leaves_at_its_release_or_with_a_query
     let (mut harness, p, q) = divided(V5);
     for (conn, at) in [(p, 2), (q, 3)] {
         harness.publish_only(conn, "a", "x", 1, false);
-        assert!(harness.machines[0].shard.postpone_batches(Now(at)));
+        assert!(harness.machines[0].shard.quorum().postpone_batches(Now(at)));
         assert!(batches(&mut harness).is_empty());
     }
-    harness.machines[0].shard.release_batches();
+    harness.machines[0].shard.quorum().release_batches();
     let number = harness.machines[0].shard.take_batch(Now(3)).unwrap().number;
-    assert!(!harness.machines[0].shard.postpone_batches(Now(3)));
+    assert!(!harness.machines[0].shard.quorum().postpone_batches(Now(3)));
     notify(&mut harness, A, [Notice::Confirmed(number)]);
     assert_eq!([harness.got(p), harness.got(q)], [[ACCEPTED]; 2]);
     harness.publish_only(p, "a", "x", 1, false);
-    harness.machines[0].shard.postpone_batches(Now(5));
+    harness.machines[0].shard.quorum().postpone_batches(Now(5));
     let id = (0..).map(|n| format!("asks-{n}")).find(|id| SessionGroup::subgroup_for(id.as_bytes()) == A).unwrap();
     harness.connect(0, &id, V5);
     assert!(matches!(&batches(&mut harness)[..], [batch] if batch.number > number && batch.probes.len() == 1));

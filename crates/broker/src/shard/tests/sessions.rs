@@ -99,7 +99,7 @@ fn a_node_that_waits_for_a_session_is_answered_if_the_session_ends_with_its_conn
     let before = harness.connect(2, "x", PERSISTENT);
     harness.lose(before);
     harness.connect_only(0, "x", PERSISTENT);
-    let ask = HandoffMessage::Ask { discard: false, stamp: Stamp { time: u64::MAX, node: 1 } };
+    let ask = HandoffMessage::Ask { discard: false, stamp: Stamp { time: u64::MAX, node: 1 }, claimant: &[] };
     let m = &mut harness.machines[0];
     m.shard.handle_handoff(Destination::peer(1), &ask.encode("x", 77), Now(harness.now), &mut m.driver);
     // The CONNACK is too large for this client, and its session ends with the connection.

@@ -49,10 +49,10 @@ impl Worker {
         }
         let packet = Packet::decode_from_client(version, frame);
         let wanted = match &packet {
-            Ok(packet) => self.shard.missing_verdicts(ConnId(at), packet, now),
+            Ok(packet) => self.shard.acl().missing_verdicts(ConnId(at), packet, now),
             Err(_) => {
                 let Some(control) = self.decode_gateway_control(at, frame) else { return false };
-                self.shard.missing_gateway_verdicts(ConnId(at), &control, now)
+                self.shard.acl().missing_gateway_verdicts(ConnId(at), &control, now)
             }
         };
         if wanted.is_empty() {
@@ -102,7 +102,7 @@ impl Worker {
             self.shard.handle_malformed_packet(ConnId(at), Reason::ServerBusy, now, &mut self.effects);
             return;
         }
-        self.shard.on_verdicts(ConnId(at), answers);
+        self.shard.acl().on_verdicts(ConnId(at), answers);
         self.end_acl_wait(at, now);
     }
 

@@ -27,8 +27,8 @@ impl Worker {
         let replica = self.host.as_mut().and_then(|host| host.driver.replicas_mut());
         match command {
             ShardCommand::TakeDrops(reply) => {
-                shard.record_external_drops(&fx.lanes.take_drops(), fx);
-                shard.record_external_drops(&replica.map(Replicas::take_drops).unwrap_or_default(), fx);
+                shard.reporter().record_external_drops(&fx.lanes.take_drops(), fx);
+                shard.reporter().record_external_drops(&replica.map(Replicas::take_drops).unwrap_or_default(), fx);
                 let mut drops = shard.take_drops(fx);
                 drops.merge(&std::mem::take(&mut fx.drops));
                 send_reply(reply, drops);
@@ -106,13 +106,13 @@ impl Worker {
                 }
                 send_reply(reply, ());
             }
-            ShardCommand::MigrationProgress(reply) => send_reply(reply, shard.take_migration_progress()),
+            ShardCommand::MigrationProgress(reply) => send_reply(reply, shard.quorum().take_migration_progress()),
             ShardCommand::DisconnectAll => shard.disconnect_all(now, fx),
             ShardCommand::Wipe(reply) => {
                 shard.wipe(now, fx);
                 send_reply(reply, ());
             }
-            ShardCommand::CountGatewayDrops(count) => shard.count_gateway_drops(count, fx),
+            ShardCommand::CountGatewayDrops(count) => shard.reporter().count_gateway_drops(count, fx),
             ShardCommand::Barrier(reply) => send_reply(reply, ()),
             ShardCommand::LogRecords(mut records) => self.shard.log_records(&mut records),
             ShardCommand::LogAllRecords(records, reply) => send_reply(reply, self.append_records_with_receipt(records)),
@@ -206,7 +206,7 @@ impl Worker {
                 send_reply(reply, self.set_client_limits(&client, limits, now))
             }
             ClientCommand::ClearAclCache { client, reply } => {
-                shard.clear_acl_cache(client.as_deref());
+                shard.acl().clear_acl_cache(client.as_deref());
                 send_reply(reply, client.is_none_or(|client| shard.directory().client(&client).is_some()));
             }
             ClientCommand::Ban { kind, who, keeps_sessions } => {

@@ -172,7 +172,7 @@ impl Worker {
         }
         self.meter_login(at, &mut info);
         let is_persistent = connect.session_expiry().map_or(!connect.clean_start, |seconds| seconds > 0);
-        self.shard.handle_late_connect(ConnId(at), &connect, info, arrived_at, now, &mut self.effects);
+        self.shard.handle_connect(ConnId(at), &connect, info, arrived_at, now, &mut self.effects);
         if let Some(profile) = profile {
             self.remember_profile(at, profile);
         }

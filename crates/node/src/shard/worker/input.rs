@@ -273,7 +273,7 @@ impl Worker {
         }
         if !conn.partial.is_empty() {
             conn.buffer_partial_input(bytes);
-            self.shard.handle_partial_packet(ConnId(at), now);
+            self.shard.directory_mut().handle_partial_packet(ConnId(at), now);
             self.process_buffered_input(at, now);
             return;
         }
@@ -281,7 +281,7 @@ impl Worker {
         let used = self.process_packets(at, bytes, now);
         if used < bytes.len() {
             self.buffer_remaining_input(at, bytes[used..].into());
-            self.shard.handle_partial_packet(ConnId(at), now);
+            self.shard.directory_mut().handle_partial_packet(ConnId(at), now);
         }
     }
 
@@ -473,8 +473,8 @@ impl Worker {
     /// Handles an AUTH packet (re-authentication) of a client that logged in with enhanced authentication.
     fn authenticate_again(&mut self, at: u32, frame: &Frame<'_>, bytes: &[u8], now: Now) {
         let Some(client) = self.authenticated.get_mut(&at) else { return };
-        self.shard.count_auth();
-        self.shard.handle_partial_packet(ConnId(at), now);
+        self.shard.reporter().count_auth();
+        self.shard.directory_mut().handle_partial_packet(ConnId(at), now);
         let out = self.effects.out(ConnId(at));
         let answered = match Packet::decode(Version::V5, frame) {
             Ok(Packet::Auth(auth)) => {

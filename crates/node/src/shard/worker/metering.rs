@@ -44,7 +44,7 @@ impl Worker {
                 let since = conn.slowed.filter(|(_, end)| now < end.plus(PAUSE_MS_MAX)).map_or(now, |(since, _)| since);
                 conn.slowed = Some((since, until));
                 // A PINGREQ may wait behind this packet. Neither side must take the other for dead.
-                self.shard.handle_partial_packet(ConnId(at), now);
+                self.shard.directory_mut().handle_partial_packet(ConnId(at), now);
                 self.stalled.insert(at, since);
                 Some(until)
             }

@@ -27,8 +27,8 @@ impl Worker {
         let is_possible = self.shard.raft_log().has_backpressure()
             || self.conns[at as usize].listener.zone.session_durability != SessionDurability::Quorum;
         let backpressure = is_possible.then(|| self.backpressure_for_publish(ConnId(at), version, frame)).flatten();
-        let backpressure =
-            backpressure.filter(|it| *it != DropReason::BufferFull || !self.shard.holds_at_full_buffer(ConnId(at)));
+        let backpressure = backpressure
+            .filter(|it| *it != DropReason::BufferFull || !self.shard.quorum().holds_at_full_buffer(ConnId(at)));
         self.shard.refuse_next_publish(backpressure);
         let next = match (self.blocked.get(&at).copied(), backpressure) {
             (Some(BufferWaitState::RefusedUntil(end)), _) if now < end => return false,
@@ -47,7 +47,7 @@ impl Worker {
         };
         self.blocked.insert(at, next);
         // Refresh the keep-alive: the client's PINGREQ may be stuck behind this packet.
-        self.shard.handle_partial_packet(ConnId(at), now);
+        self.shard.directory_mut().handle_partial_packet(ConnId(at), now);
         let BufferWaitState::WaitsSince(since) = next else { return false };
         self.stalled.insert(at, since);
         true

@@ -92,7 +92,7 @@ impl Worker {
         let usual = connection.listener.rate_limits.clone();
         match limits {
             ClientLimitOverride::KeepAlive(seconds) => {
-                return self.shard.set_keep_alive(client, seconds, now);
+                return self.shard.directory_mut().set_keep_alive(client, seconds, now);
             }
             ClientLimitOverride::Rate(limits) => self.set_rate_limits(conn, &limits.unwrap_or(usual), now),
             ClientLimitOverride::Quota(routing) => {

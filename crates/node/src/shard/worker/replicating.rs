@@ -131,9 +131,9 @@ impl Worker {
         if has_begun {
             self.submit_early_batches(now);
         }
-        let has_postponed = may_wait && !has_begun && self.shard.postpone_batches(now);
+        let has_postponed = may_wait && !has_begun && self.shard.quorum().postpone_batches(now);
         if !has_postponed {
-            self.shard.release_batches();
+            self.shard.quorum().release_batches();
         } else if self.number > 0 && self.commit_round.is_none() && !self.coalescing.is_pausing() {
             return self.send_batches_early(now);
         }
@@ -149,7 +149,7 @@ impl Worker {
     /// Lets shard 0 hold the postponed batches. With few turns in a round, a batch for each is cheaper than a timer (ADR 0152).
     fn send_batches_early(&mut self, now: Now) {
         self.send_due_batches(now);
-        self.shard.release_batches();
+        self.shard.quorum().release_batches();
         while let Some(batch) = self.shard.take_batch(now) {
             self.effects.siblings[0].sender.send_for_timer(ShardMessage::EarlyBatch(batch));
         }

@@ -100,7 +100,7 @@ impl Worker {
         if !self.can_publish_own_messages() {
             return send_reply(reply, None);
         }
-        self.shard.rewrite_all(&mut messages, &mut self.effects);
+        self.shard.reporter().rewrite_all(&mut messages, &mut self.effects);
         self.review_next_batch_message(BatchUnderReview {
             unreviewed: messages.into_iter(),
             reviewed: Vec::new(),
@@ -113,7 +113,7 @@ impl Worker {
         &mut self,
         (mut batch, message, revision): (BatchUnderReview, Message, ReviewResult),
     ) {
-        batch.reviewed.extend(self.shard.apply_review_result(None, message, revision, &mut self.effects));
+        batch.reviewed.extend(self.shard.reporter().apply_review_result(None, message, revision, &mut self.effects));
         self.review_next_batch_message(batch);
     }
 

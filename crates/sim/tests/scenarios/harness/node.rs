@@ -560,7 +560,7 @@ impl Node {
     /// Does its part of `emqx_ctl durable adopt`. Returns the number of sessions that are not replicated yet.
     pub fn adopt_all(&self) -> usize {
         self.stage.act(|world| world.tell_replica(self.number, world.shards, ReplicaMessage::Want));
-        self.each_shard(|shard, _, _| shard.replicate_all_sessions()).into_iter().sum()
+        self.each_shard(|shard, _, _| shard.quorum().replicate_all_sessions()).into_iter().sum()
     }
 }
 

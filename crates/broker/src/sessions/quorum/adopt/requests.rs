@@ -25,7 +25,7 @@ impl Shard {
     /// Sends the will, the inflight window and the messages of a session. Returns false if the Raft log cannot take them.
     pub(super) fn send_session_to_log(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> bool {
         let (will, subscriptions) =
-            (self.will_for_log(slot, now, fx), self.clients.subscriptions_for_log(slot, &self.subscriptions));
+            (self.acl().will_for_log(slot, now, fx), self.clients.subscriptions_for_log(slot, &self.subscriptions));
         let (client, mut buffer) = (&self.clients[slot], Vec::new());
         let Some(Transit::Adopting(adopting)) = client.state.transit() else { return false };
         let group = self.sessions.outbox.group_of(&client.id);

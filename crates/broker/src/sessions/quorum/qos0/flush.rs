@@ -8,7 +8,6 @@ use replica::relays::formats::RelayRequest;
 use replica::request::Extension;
 
 use super::state::{FlushWaiter, RelayedFlush};
-use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::{Directory, Effects, Shard};
 
@@ -39,14 +38,14 @@ impl Shard {
             }
         }
         if !flush.next.is_empty() {
-            self.sessions.outbox.await_flush(group, flush.next, now, &mut self.clients, &self.subscriptions);
+            self.sessions.outbox.await_flush(group, flush.next, now, &mut self.clients);
         }
     }
 
     pub(in crate::sessions) fn sweep_path_changes(&mut self, now: Now, fx: &mut impl Effects) {
         for (group, next) in std::mem::take(&mut self.sessions.outbox.paths.confirmed) {
             next.into_iter().for_each(|(index, shards)| {
-                self.sessions.outbox.confirm_flush(group, index, shards, &mut self.clients, &self.subscriptions)
+                self.sessions.outbox.confirm_flush(group, index, shards, &mut self.clients)
             });
         }
         let paths = &self.sessions.outbox.paths;
@@ -68,9 +67,8 @@ impl RaftOutbox {
         index: u64,
         shards: u16,
         clients: &mut Directory,
-        subscriptions: &Subscriptions,
     ) {
-        let shard = subscriptions.destination.number();
+        let shard = self.shard;
         if self.paths.confirmed.entry(group).and_modify(|next| *next = Some((index, shards))).or_default().is_some() {
             return;
         }
@@ -92,8 +90,8 @@ impl RaftOutbox {
     }
 
     /// Ends a wait for a relay queue, and the earlier ones whose notices are lost.
-    pub(in crate::sessions) fn confirm_relayed_flush(&mut self, number: u64, subscriptions: &Subscriptions) {
-        let shard = subscriptions.destination.number();
+    pub(in crate::sessions) fn confirm_relayed_flush(&mut self, number: u64) {
+        let shard = self.shard;
         let waits = &mut self.paths.relay_waits;
         let Some(&RelayedFlush { source, target, index, shards }) = waits.get(&number) else { return };
         waits.retain(|other, it| *other > number || (it.source, it.target) != (source, target));

@@ -14,7 +14,6 @@ use replica::notice::OF_RUNNING_NODES;
 use replica::request::Extension;
 
 use super::state::{FlushWaiter, GroupFlush, LoggedMessages, OverlapStep, PathOverlap};
-use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::quorum::attachment::Attachment;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
@@ -34,23 +33,11 @@ impl Shard {
         let (group, Some(overlap)) = (*group, &mut feed.overlap) else { return };
         if overlap.step == OverlapStep::Logged {
             let waiters = vec![FlushWaiter::Connection { slot, serial }];
-            self.sessions.outbox.await_flush(group, waiters, now, &mut self.clients, &self.subscriptions);
+            self.sessions.outbox.await_flush(group, waiters, now, &mut self.clients);
         } else {
             overlap.step = OverlapStep::Arrived(feed.late.back().map_or(0, |(until, _)| *until));
             self.feed_mailbox(slot, fx);
         }
-    }
-
-    /// Opens the direct path although the Raft log has not confirmed that it has stopped.
-    pub(in crate::sessions) fn force_direct_path(&mut self, slot: u32, serial: u64, fx: &mut impl Effects) {
-        let Some(Attachment { received, backlog, feed: Some(feed), .. }) =
-            self.sessions.outbox.attachment_with_serial(slot, serial)
-        else {
-            return;
-        };
-        feed.overlap.iter_mut().for_each(|overlap| overlap.skips_from = Some(backlog.end.max(*received)));
-        self.sessions.outbox.open_direct_path(slot, serial, 0);
-        self.feed_touched_mailboxes(fx);
     }
 }
 
@@ -72,12 +59,11 @@ impl RaftOutbox {
         mut waiters: Vec<FlushWaiter>,
         now: Now,
         clients: &mut Directory,
-        subscriptions: &Subscriptions,
     ) {
         if let Some(flush) = self.paths.flushes.get_mut(&group) {
             return flush.next.append(&mut waiters);
         }
-        let (shard, round) = (subscriptions.destination.number(), clients.next_serial() | OF_RUNNING_NODES);
+        let (shard, round) = (self.shard, clients.next_serial() | OF_RUNNING_NODES);
         self.paths.flushes.insert(group, GroupFlush { round, give_up_at: now.plus(LAG_MS), waiters, next: Vec::new() });
         self.push_extension(group, &Extension::Flush { shard, round });
     }
@@ -119,5 +105,17 @@ impl RaftOutbox {
 
     fn attachment_with_serial(&mut self, slot: u32, serial: u64) -> Option<&mut Attachment> {
         self.attachment_mut(slot).filter(|own| own.serial == serial)
+    }
+
+    /// Opens the direct path although the Raft log has not confirmed that it has stopped. Returns false if the connection
+    /// has no feed.
+    pub(in crate::sessions) fn force_direct_path(&mut self, slot: u32, serial: u64) -> bool {
+        let Some(Attachment { received, backlog, feed: Some(feed), .. }) = self.attachment_with_serial(slot, serial)
+        else {
+            return false;
+        };
+        feed.overlap.iter_mut().for_each(|overlap| overlap.skips_from = Some(backlog.end.max(*received)));
+        self.open_direct_path(slot, serial, 0);
+        true
     }
 }

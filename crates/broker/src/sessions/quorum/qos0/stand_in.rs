@@ -44,7 +44,7 @@ impl Shard {
         let id = Arc::clone(&own.id);
         let group = self.sessions.outbox.group_of(&id);
         let waiters = vec![FlushWaiter::StandIn(slot)];
-        self.sessions.outbox.await_flush(group, waiters, now, &mut self.clients, &self.subscriptions);
+        self.sessions.outbox.await_flush(group, waiters, now, &mut self.clients);
     }
 
     /// Drops the messages that a stand-in still has, and lets the next CONNECT go on.

@@ -10,12 +10,6 @@ use crate::sessions::quorum::relay_state::{HeldMessage, RelayWait};
 use crate::{Effects, Shard};
 
 impl Shard {
-    pub(in crate::sessions::quorum) fn on_relays_drained(&mut self, number: u64, now: Now, fx: &mut impl Effects) {
-        if let Some(wait) = self.sessions.relays.waits.remove(&number) {
-            self.end_relay_wait(number, wait, now, fx);
-        }
-    }
-
     /// Ends the waits whose deadline is at or before `until`. Their messages may then arrive out of order.
     pub(in crate::sessions::quorum) fn end_relay_waits(&mut self, until: Now, now: Now, fx: &mut impl Effects) {
         while let Some(first) = self.sessions.relays.waits.first_entry().filter(|first| first.get().until <= until) {
@@ -23,7 +17,7 @@ impl Shard {
             if let Some(will) = wait.will.filter(|_| until == now)
                 && self.clients.conn_with_serial(wait.slot, wait.serial).is_some()
             {
-                self.pause_until_will_applied(wait.slot, will, now, fx);
+                self.quorum().pause_until_will_applied(wait.slot, will, now, fx);
                 wait.barriers = SessionGroups::NONE;
             }
             self.end_relay_wait(number, wait, now, fx);
@@ -43,7 +37,13 @@ impl Shard {
         }
     }
 
-    fn end_relay_wait(&mut self, number: u64, wait: RelayWait, now: Now, fx: &mut impl Effects) {
+    pub(in crate::sessions::quorum) fn end_relay_wait(
+        &mut self,
+        number: u64,
+        wait: RelayWait,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         let RelayWait { slot, serial, source, held, barriers, ticket, .. } = wait;
         if let Some(held) = held {
             self.release_held_message(slot, serial, *held, now, fx);

@@ -40,7 +40,8 @@ impl Harness {
         }
         self.deliver_late();
         for m in &mut self.machines {
-            (0..self.sides.len()).for_each(|other| m.shard.handle_peer_claims_known(peer(other), &mut m.driver));
+            (0..self.sides.len())
+                .for_each(|other| m.shard.handoff().handle_peer_claims_known(peer(other), &mut m.driver));
         }
         self.settle();
     }
@@ -126,7 +127,7 @@ impl Harness {
         let m = &mut self.machines[to];
         match stamp {
             Some(stamp) => m.shard.handle_peer_claim(peer, &client.into(), stamp, now, &mut m.driver),
-            None => m.shard.handle_peer_release(peer, client, now, &m.driver),
+            None => m.shard.handoff().handle_peer_release(peer, client, now, &m.driver),
         }
     }
 

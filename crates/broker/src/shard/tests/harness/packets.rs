@@ -87,7 +87,7 @@ impl Harness {
         };
         let info = conn_info(id, self.zone.clone(), options.gateway);
         let m = &mut self.machines[at];
-        m.shard.handle_connect(conn, &connect, info, Now(self.now), &mut m.driver);
+        m.shard.handle_connect(conn, &connect, info, Now(self.now), Now(self.now), &mut m.driver);
         Conn { at, conn, version: options.version }
     }
 
