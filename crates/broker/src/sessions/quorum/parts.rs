@@ -12,7 +12,7 @@ use crate::sessions::ShardSessions;
 use crate::{Directory, Shard};
 
 /// The engine for replicated sessions: its own state, and the clients. It has the steps that neither deliver a message nor begin
-/// or end a connection. Those that need only one outbox are methods of that.
+/// or end a connection. A step that needs only the outbox is a method of that.
 pub struct Quorum<'a> {
     pub(in crate::sessions) outbox: &'a mut RaftOutbox,
     pub(in crate::sessions) relays: &'a mut ShardRelays,
