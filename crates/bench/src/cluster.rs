@@ -59,7 +59,7 @@ impl Cluster {
                 Kind::FlockMq | Kind::Emqx44 => node.output().contains("is running now"),
                 // Its sessions need a leader.
                 Kind::Nats => clients::resume(node.address(), &node.name(), 0, Duration::from_secs(5)).is_ok(),
-                _ => TcpStream::connect(node.address()).is_ok(),
+                _ => TcpStream::connect(listener(node, setup.needs)).is_ok(),
             })?;
         }
         if broker.kind == Kind::FlockMq && setup.nodes > 1 {
@@ -116,9 +116,9 @@ impl Cluster {
 
     /// Returns the processes that serve the clients. That of EMQ X is started by a script.
     pub fn pids(&self) -> Vec<u32> {
-        let listener =
-            |node: &Daemon| if self.kind == Kind::Emqx44 { process::listener(node.ports.plain) } else { None };
-        self.nodes.iter().map(|node| listener(node).unwrap_or(node.pid())).collect()
+        let served_by =
+            |node: &Daemon| (self.kind == Kind::Emqx44).then(|| process::listener(node.ports.plain)).flatten();
+        self.nodes.iter().map(|node| served_by(node).unwrap_or(node.pid())).collect()
     }
 
     pub fn addresses(&self) -> Vec<SocketAddr> {
@@ -128,18 +128,21 @@ impl Cluster {
     /// Returns the listeners for a load, with MQTT 3.1.1, the only version of NATS. The own addresses provide ports for a million
     /// connections.
     pub fn target(&self, needs: Needs) -> Fallible<Target> {
-        let port = |node: &Daemon| match needs {
-            Needs::Tls => node.ports.tls,
-            Needs::WebSocket => node.ports.web,
-            _ => node.ports.plain,
-        };
         let tls = (needs == Needs::Tls).then(|| tls::config(None, None, None)).transpose()?;
         Ok(Target {
-            addresses: self.nodes.iter().map(|node| (Ipv4Addr::LOCALHOST, port(node)).into()).collect(),
+            addresses: self.nodes.iter().map(|node| listener(node, needs)).collect(),
             version: Version::V4,
             layers: Layers { tls, web_path: (needs == Needs::WebSocket).then(|| "/mqtt".to_owned()) },
             sources: (1..200).map(|n| Ipv4Addr::new(127, 0, 0, n).into()).collect(),
         })
+    }
+}
+
+fn listener(node: &Daemon, needs: Needs) -> SocketAddr {
+    match needs {
+        Needs::Tls => (Ipv4Addr::LOCALHOST, node.ports.tls).into(),
+        Needs::WebSocket => (Ipv4Addr::LOCALHOST, node.ports.web).into(),
+        _ => node.address(),
     }
 }
 
