@@ -303,7 +303,7 @@ PUT acl_file {"text":"{allow, all}."}
 DELETE acl_file
 POST rules/r/dead_letters/skip
 POST rules/r/dead_letters/resend
-DELETE rules/r/dead_letters
+DELETE rules/r/dead_letters?yes=true
 PUT rules/r/reset_metrics
 PUT rules/r {"enabled":false}
 DELETE rules/r

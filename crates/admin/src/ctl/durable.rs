@@ -295,10 +295,12 @@ mod tests {
     }
 
     #[test]
-    fn progress_is_shown_as_far_as_the_release_of_a_node_reports_it() {
+    fn progress_is_shown_as_far_as_a_node_reports_it() {
         let old = json!({
             "role": "learner", "has_quorum": true, "voters": [], "unheard": [], "generation": 1, "term": 1, "applied": 0, "lag": 9,
             "snapshot_bytes": 1024, "journal_bytes": 0, "is_disk_stuck": false, "sessions": 0, "queued": 0, "dropped": 0,
+            "copies": [], "copies_wanted": 0, "is_waiting": false, "queued_bytes": 0, "largest_queues": [], "queues_high": 0,
+            "is_alone": false,
         });
         let old: ReplicaStatus = serde_json::from_value(old).unwrap();
         assert_eq!(replica_text(&old), "learner, has got 1.00K of a new copy, journal 0.00K");
