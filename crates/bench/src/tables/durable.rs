@@ -57,7 +57,7 @@ const SIZE: Load = table("durable/size", Setup::bare(3), SIZES).once();
 pub(super) const ROWS: &[Load] = &[
     RATE.on(Setup::bare(1).in_memory()).row("rate-memory", "`memory`", rate),
     RATE.beside(&[Kind::Mosquitto, Kind::FlashMq, Kind::Nats]).row("rate-one", "`quorum`, one node", rate),
-    RATE.on_nodes(3).beside(&[Kind::Nats]).row("rate-three", "`quorum`, three nodes", rate),
+    RATE.on_nodes(3).row("rate-three", "`quorum`, three nodes", rate),
     GROWTH.row("growth-3", "3 nodes", growth),
     GROWTH_OF_TWELVE.row("growth-3-groups", "3 nodes, twelve groups", growth),
     GROWTH.on_nodes(6).row("growth-6", "6 nodes", growth),
