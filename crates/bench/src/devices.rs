@@ -122,7 +122,8 @@ impl Fleet {
                 return findings;
             }
             if said_at.elapsed() > self.patience / 2 {
-                eprintln!("waiting for {what}: {findings}");
+                let example = findings.0.values().flat_map(|(_, examples)| examples).next();
+                example.inspect(|example| eprintln!("waiting for {what}: {} left, as {example}", findings.total()));
                 said_at = Instant::now();
             }
             // An expensive check leaves the cores to the nodes for a while.
