@@ -23,7 +23,7 @@ start_new_program() {
 	await_listeners "$1"
 }
 
-# upgrade HOST : the manual says that a message may come twice while a node of 0.6 replicates its sessions.
+# upgrade HOST : the manual says that a message may come twice, and a will not at all, while a node of 0.6 replicates its sessions.
 upgrade() {
 	step "$1 is upgraded"
 	clients repeats on

@@ -12,7 +12,7 @@
 //! | `archive away`, `archive back` | the archive disconnects and stays away, and returns |
 //! | `bulk N` | N more large messages go to the archive; `settle` waits for them |
 //! | `dropped N` | the nodes have counted N messages as dropped, so the archive may lack as many |
-//! | `repeats on`, `repeats off` | QoS 2 messages that wait for their PUBREC between the two may come twice |
+//! | `repeats on`, `repeats off` | QoS 2 messages that wait for their PUBREC between the two may come twice. A client that gets the reason 0x89 meanwhile needs no will |
 //! | `split on`, `split off` | in between, a new subscription in a divided cluster may miss the messages of the other side |
 //! | `divided` | the cluster has twelve session groups: a new subscription may get a QoS 2 message that was acknowledged before |
 //! | `lost ADDRESS` | the node has died with its sessions: its clients are excused until the next `settle` |

@@ -42,7 +42,10 @@ fn check_sessions(node: &Node) {
     publisher.publish("t", "5", 2);
     for (id, first) in [("twice", "PUBREL 1"), ("once", "1 again as 1")] {
         let mut client = resumed(node, id);
-        assert_eq!([(); 5].map(|()| next_packet(&mut client)), [first, "2 again as 2", "3", "4", "5"], "{id}");
+        assert_eq!(next_packet(&mut client), first, "{id}");
+        // The answers to the client's PUBRECs may come between the messages.
+        let messages = std::iter::repeat_with(|| next_packet(&mut client)).filter(|it| !it.starts_with("PUBREL"));
+        assert_eq!(Vec::from_iter(messages.take(4)), ["2 again as 2", "3", "4", "5"], "{id}");
     }
     assert_eq!(resumed(node, "member").lines_until("5"), ["t 1", "t 2", "t 3", "t 4"]);
     // The end of a session publishes its will.

@@ -91,7 +91,9 @@ fn disconnect_reason_text(cause: ConnectionEndCause) -> String {
         ConnectionEndCause::Evacuated => "An evacuation or a rebalance sent the client to another node.",
         ConnectionEndCause::Stopping => "The node stopped, or joined or left a cluster.",
         ConnectionEndCause::Refused(Reason::PacketTooLarge) => "The client sent a packet above max_packet_size.",
-        ConnectionEndCause::Refused(Reason::AdministrativeAction) => "The tenant of the client was suspended.",
+        ConnectionEndCause::Refused(Reason::AdministrativeAction) => {
+            "An operator or a ban ended the connection, or its user or tenant was changed."
+        }
         ConnectionEndCause::Refused(Reason::NotAuthorized) => "The client did something that the rules do not allow.",
         ConnectionEndCause::Refused(_) | ConnectionEndCause::Gateway(_, EndReason::ProtocolError) => {
             return format!("The broker ended the connection: {}.", cause.name());

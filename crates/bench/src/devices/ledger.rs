@@ -9,6 +9,10 @@ use super::findings::{Findings, Rule};
 use super::lines::{Report, Sequence, Spec, Will};
 use super::message::{Message, Presence, Publication};
 use crate::histogram::Histogram;
+use crate::wire::Packet;
+
+/// A node sends this to a client whose session moves into the Raft log, and publishes no will.
+const SERVER_BUSY: Packet<'_> = Packet::Disconnect { reason: 0x89 };
 
 #[derive(Default)]
 pub(crate) struct Ledger {
@@ -206,6 +210,14 @@ impl Ledger {
             }
             Report::Closed(cause) => {
                 *if account.node.is_some() { &mut account.reconnects } else { &mut counts.failed_connects } += 1;
+                if self.is_repeating
+                    && cause == format!("{SERVER_BUSY:x?}")
+                    && let Some(Will::Once(will, _)) = &account.spec.will
+                {
+                    let Message { flow, number } = will.message;
+                    let duties = self.flows[flow].claims.iter_mut().filter_map(|claim| claim.pending.get_mut(&number));
+                    duties.filter(|duty| **duty == Duty::Owed).for_each(|duty| *duty = Duty::Optional);
+                }
                 *self.causes.entry(cause).or_default() += 1;
                 self.record(index, Report::Left);
             }
@@ -312,7 +324,7 @@ impl Ledger {
         }
     }
 
-    /// Begins or ends a time in which the cluster may route an unacknowledged QoS 2 message again.
+    /// Begins or ends a time in which the cluster may route an unacknowledged QoS 2 message again, and drop a will by [`SERVER_BUSY`].
     pub fn allow_repeats(&mut self, is_repeating: bool) {
         self.is_repeating = is_repeating;
         for (flow, it) in self.flows.iter().enumerate() {

@@ -185,6 +185,19 @@ fn wills_come_once_in_any_order() {
 }
 
 #[test]
+fn only_the_move_of_a_session_into_the_raft_log_excuses_its_will() {
+    for (is_repeating, reason, lost) in [(true, 0x89, 0), (true, 0x8b, 1), (false, 0x89, 1)] {
+        let mut ledger = ledger(&[ALL]);
+        let will = ledger.publish(WILLS, 100);
+        let device = ledger.open(Spec { will: Some(Will::Once(will, 0)), ..Spec::new("device") });
+        ledger.acknowledge(WILLS, 0);
+        ledger.allow_repeats(is_repeating);
+        ledger.hear(device, Report::Closed(format!("{:x?}", Packet::Disconnect { reason })));
+        assert_eq!(ledger.lost().len(), lost, "{is_repeating} {reason}");
+    }
+}
+
+#[test]
 fn a_delivery_needs_a_filter_a_publisher_its_topic_and_the_right_qos() {
     assert_eq!(broken(QOS_1, &[(ODD, 2)], &[]), [Rule::NoMatchingFilter]);
     assert_eq!(broken(QOS_1, &[(SINK, 2)], &[]), [Rule::NoMatchingFilter], "the flow is not for this consumer");
