@@ -92,7 +92,7 @@ fn disconnect_reason_text(cause: ConnectionEndCause) -> String {
         ConnectionEndCause::Stopping => "The node stopped, or joined or left a cluster.",
         ConnectionEndCause::Refused(Reason::PacketTooLarge) => "The client sent a packet above max_packet_size.",
         ConnectionEndCause::Refused(Reason::AdministrativeAction) => {
-            "An operator or a ban ended the connection, or its user or tenant was changed."
+            "Its login was removed or banned, its certificate revoked, or its tenant suspended."
         }
         ConnectionEndCause::Refused(Reason::NotAuthorized) => "The client did something that the rules do not allow.",
         ConnectionEndCause::Refused(_) | ConnectionEndCause::Gateway(_, EndReason::ProtocolError) => {
