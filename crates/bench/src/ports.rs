@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::net::TcpListener;
 use std::ops::Range;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::{Mutex, PoisonError};
 
 use crate::Fallible;
@@ -12,8 +14,8 @@ use crate::Fallible;
 const CANDIDATES: Range<u16> = 20_000..30_000;
 /// The first one is the port between nodes for names without a number.
 const NODE_PORTS: Range<u16> = 4_370..6_370;
-/// The ports that were handed out last. Their brokers may not listen yet, so they still look free.
-static RECENT: Mutex<VecDeque<u16>> = Mutex::new(VecDeque::new());
+/// A port looks free until its broker listens. So the last ones are reserved, also against other benchmarks, by sockets with their names.
+static RECENT: Mutex<VecDeque<UnixDatagram>> = Mutex::new(VecDeque::new());
 const RECENT_MAX: usize = 320;
 
 /// The ports of a broker.
@@ -42,14 +44,19 @@ impl Ports {
     }
 }
 
-/// The search begins at a random port, so that benchmarks can run side by side.
+/// The search begins at a random port, so that it rarely meets the reservations of others.
 fn free_port(range: Range<u16>) -> Fallible<u16> {
     let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
     let mut ports =
         range.clone().cycle().skip(RandomState::new().hash_one(()) as usize % range.len()).take(range.len());
-    let found = ports.find(|port| !recent.contains(port) && TcpListener::bind(("127.0.0.1", *port)).is_ok());
-    let port = found.ok_or_else(|| format!("no port in {range:?} is free on loopback"))?;
-    recent.push_front(port);
+    let reserve = |port: u16| {
+        let name = SocketAddr::from_abstract_name(format!("emqx_bench port {port}")).ok()?;
+        let reservation = UnixDatagram::bind_addr(&name).ok()?;
+        TcpListener::bind(("127.0.0.1", port)).ok().map(|_| (port, reservation))
+    };
+    let (port, reservation) =
+        ports.find_map(reserve).ok_or_else(|| format!("no port in {range:?} is free on loopback"))?;
+    recent.push_front(reservation);
     recent.truncate(RECENT_MAX);
     Ok(port)
 }

@@ -207,7 +207,10 @@ impl RunningNode {
                 }
                 StartStep::RestoreSessions => {
                     if let Some(logs) = pending.session_logs.take() {
-                        node.migrate_session_logs(logs).await;
+                        tokio::select! {
+                            () = node.migrate_session_logs(logs) => {}
+                            () = announce::warn_of_awaited_members(&node, ready) => {}
+                        }
                     }
                 }
                 StartStep::ApplyAcl => node.apply_acl_file().await,

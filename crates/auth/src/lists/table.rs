@@ -125,14 +125,16 @@ fn read_with<const N: usize>(
         Vec::new()
     } else {
         let head = known_min.iter().find_map(|known_min| find_head(text, columns, *known_min));
-        read_csv(head.ok_or_else(|| no_head_line(columns))?, columns, &mut ignored)?
+        read_csv(head.ok_or_else(|| no_head_line(text, columns))?, columns, &mut ignored)?
     };
     Ok(Table { rows, notes: Vec::from_iter(ignored.note()) })
 }
 
-fn no_head_line<const N: usize>(columns: Columns<'_, N>) -> FileError {
-    let names = columns.map(|names| names[0]).join(", ");
-    FileError::at(1, format!("no head line names the column {}; the columns are {names}", columns[0].join(" or ")))
+fn no_head_line<const N: usize>(text: &str, columns: Columns<'_, N>) -> FileError {
+    // A line that names only the first column lacks the second.
+    let (line, missing) = find_head(text, columns, 1).map_or((1, 0), |head| (head.line, 1));
+    let (missing, names) = (columns[missing].join(" or "), columns.map(|names| names[0]).join(", "));
+    FileError::at(line, format!("no head line names the column {missing}; the columns are {names}"))
 }
 
 /// The first names of the columns that are not wanted. One of them may be a misspelt column that decides about access.

@@ -683,8 +683,8 @@ export const causes = {
   "{name} must be a text in quotes": "{name} 须为带引号的文本",
   "no head line names the column {name}; the columns are {names}": "表头中没有 {name} 列；可用的列为 {names}",
   "it has more than {n} cells; put a cell with {separator} in quotes": "此行超过 {n} 个单元格；含有 {separator} 的单元格请加引号",
-  'a quote is not closed, or has text beside it; write a quote in a cell as ""':
-    '引号未闭合，或其旁还有文本；单元格中的引号请写作 ""',
+  'a quote is not closed, or has text beside it, such as a blank; write a quote in a cell as ""':
+    '引号未闭合，或其旁还有文本（如空格）；单元格中的引号请写作 ""',
   "it has more than {n} cells": "此行超过 {n} 个单元格",
   "a quote is not closed": "引号未闭合",
   "user_id must have 1 to 65535 bytes without NUL": "user_id 须为 1 到 65535 字节且不含 NUL",

@@ -104,9 +104,10 @@ fn a_file_is_the_same_however_it_was_saved() {
     let text = "a {\n\tb = \"caf\u{e9}\"\u{a0}# x\n\tc = \"\"\"~\n  y\n  z~\"\"\"\n}";
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
-    for bytes in [text.as_bytes().to_vec(), windows.clone().into_bytes(), utf16(&windows), utf16(text)] {
+    for bytes in [text.as_bytes().to_vec(), windows.clone().into_bytes(), utf16(&windows)] {
         assert_eq!(parse_bytes(&bytes, "f").unwrap().to_json(), json!({"a": {"b": "caf\u{e9}", "c": "y\nz"}}));
     }
+    assert!(parse_bytes(&utf16(text), "f").is_err_and(|problem| problem.text.ends_with("Save the file as UTF-8")));
 }
 
 #[test]

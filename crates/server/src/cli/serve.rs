@@ -1,13 +1,13 @@
 //! Starts and stops the process of a node: in this terminal, or in the background, where the caller waits until it serves.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read};
+use std::io::{self, BufRead, BufReader};
 use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
-use std::sync::mpsc;
-use std::time::Duration;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit};
 
@@ -29,15 +29,14 @@ pub(super) fn start(install: &Installation) -> Outcome {
     }
     print_warnings(&settings);
     let text = spawn_node_process(install, &settings)?;
-    let Some(faults) = text.strip_suffix("ready\n") else {
+    if text != "ready\n" {
         return Err(match text.strip_prefix("failed: ") {
             Some(why) => why.trim_end().to_owned(),
             None => {
                 format!("{PRODUCT} {VERSION} ended while it started; see {}", stderr_path(&settings.log.dir).display())
             }
         });
-    };
-    faults.lines().for_each(super::warn);
+    }
     super::print(&format!("{PRODUCT} {VERSION} is started successfully!"));
     if shipped::uses_built_in_config(&install.root) {
         super::print(&texts::file_locations(&settings));
@@ -77,7 +76,7 @@ fn data_dir_in_use_message(install: &Installation, pid: Option<u32>, node: Optio
     )
 }
 
-/// Starts the process of the node. Returns the text that it writes to its standard output, a pipe: the outcome of the start.
+/// Starts the process of the node. Its standard output is a pipe. Prints the warnings from there, and returns the outcome of the start.
 fn spawn_node_process(install: &Installation, settings: &Settings) -> Result<String, String> {
     let program = std::env::current_exe().map_err(|error| format!("This program cannot be found: {error}"))?;
     let stderr = match open_stderr(&settings.log.dir) {
@@ -98,19 +97,23 @@ fn spawn_node_process(install: &Installation, settings: &Settings) -> Result<Str
         .stderr(stderr)
         .spawn()
         .map_err(|error| format!("The node's process cannot be started: {error}"))?;
-    let mut pipe = child.stdout.take().ok_or("The node's process has no standard output")?;
-    let (sender, outcome) = mpsc::channel();
-    std::thread::spawn(move || {
-        let mut text = String::new();
-        let read = pipe.read_to_string(&mut text).map(|_| text);
-        // The receiver is gone if the time limit has passed.
-        let _ = sender.send(read);
-    });
-    let seconds = install.environment.seconds("WAIT_FOR_ERLANG").unwrap_or(150);
-    match outcome.recv_timeout(Duration::from_secs(seconds)) {
-        Ok(Ok(text)) => Ok(text),
-        Ok(Err(error)) => Err(format!("The node's process cannot be heard: {error}")),
-        Err(_) => Err(texts::start_timeout_message(seconds, &settings.log.dir)),
+    let pipe = child.stdout.take().ok_or("The node's process has no standard output")?;
+    let (sender, lines) = mpsc::channel();
+    // The receiver is gone if the time limit has passed.
+    std::thread::spawn(move || BufReader::new(pipe).lines().try_for_each(|line| sender.send(line)));
+    let (seconds, began) = (install.environment.seconds("WAIT_FOR_ERLANG").unwrap_or(150), Instant::now());
+    let mut outcome = String::new();
+    loop {
+        match lines.recv_timeout(Duration::from_secs(seconds).saturating_sub(began.elapsed())) {
+            Ok(Ok(line)) if line == "ready" || line.starts_with("failed: ") || !outcome.is_empty() => {
+                outcome += &(line + "\n");
+            }
+            // A warning may tell what the start waits for.
+            Ok(Ok(warning)) => super::warn(&warning),
+            Ok(Err(error)) => return Err(format!("The node's process cannot be heard: {error}")),
+            Err(RecvTimeoutError::Disconnected) => return Ok(outcome),
+            Err(RecvTimeoutError::Timeout) => return Err(texts::start_timeout_message(seconds, &settings.log.dir)),
+        }
     }
 }
 
@@ -273,7 +276,7 @@ pub(super) fn stop(install: &Installation) -> Result<(), String> {
     rustix::process::kill_process(process, rustix::process::Signal::TERM)
         .map_err(|error| format!("Graceful shutdown failed PID=[{pid}]: {error}"))?;
     let chosen = install.environment.seconds("EMQX_WAIT_FOR_STOP");
-    let began = std::time::Instant::now();
+    let began = Instant::now();
     while lock::holder_pid(data_dir) == Some(Some(pid)) {
         progress.read_changed_text().into_iter().for_each(super::warn);
         // Waits 120 s longer than the node's own stop timeout, because a slow disk may delay the end of the process.

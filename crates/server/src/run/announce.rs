@@ -1,8 +1,12 @@
-//! The log lines of a start that has succeeded.
+//! What a start tells the operator: its log lines when it has succeeded, and the members that it waits for.
+
+use std::time::Duration;
 
 use config::Settings;
 
+use node::Node;
 use node::listeners::Listeners;
+use node::ready::StartupReporter;
 use node::status::ClusterStatus;
 use platform::log::NOTICE;
 use platform::product::{PRODUCT, VERSION};
@@ -16,4 +20,21 @@ pub(super) fn log_started(settings: &Settings, listeners: &Listeners, status: &C
     let running = status.running_nodes.join(" ");
     let stopped = (!status.stopped_nodes.is_empty()).then(|| status.stopped_nodes.join(" "));
     tracing::warn!(target: NOTICE, running, stopped, "the cluster has these members");
+}
+
+/// Names the stopped members once, if the migration of stored sessions takes long. Never returns.
+pub(super) async fn warn_of_awaited_members(node: &Node, ready: &StartupReporter) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let stopped = node.cluster_status().await.stopped_nodes.join(", ");
+        if !stopped.is_empty() {
+            let line = format!(
+                "The node keeps waiting, and takes no clients, until it can replicate its stored sessions. Start {stopped}, or \
+                 remove a member that will not return: flockmq cluster force-leave NAME"
+            );
+            tracing::warn!("{line}");
+            ready.warn(&line);
+            return std::future::pending().await;
+        }
+    }
 }

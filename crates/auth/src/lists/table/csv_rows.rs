@@ -46,7 +46,8 @@ pub(super) fn read_rows(csv: Csv<'_>) -> impl Iterator<Item = Result<(usize, Vec
     })
 }
 
-const MISPLACED_QUOTE: &str = "a quote is not closed, or has text beside it; write a quote in a cell as \"\"";
+const MISPLACED_QUOTE: &str =
+    "a quote is not closed, or has text beside it, such as a blank; write a quote in a cell as \"\"";
 
 /// Takes the cell that the reader has returned as `field` from the start of `rest`. `None` if its quotes are wrong.
 fn take_cell(rest: &mut &str, field: &str) -> Option<Cell> {

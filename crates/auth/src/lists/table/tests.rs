@@ -45,6 +45,7 @@ fn quotes_keep_blanks_separators_and_quotes() {
 fn an_error_names_the_line_and_quotes_no_cell() {
     for (file, start) in [
         (&b"a,secret\n"[..], "f, line 1: no head line names the column user_id or username"),
+        (b"Fleet\nuser_id,pasword\na,secret\n", "f, line 2: no head line names the column password"),
         (b"user_id,password,Password\n", "f, line 1: there are two columns password"),
         (b"user_id,password\n\"a\nb\",c\nd,secret,e\n", "f, line 4: it has more than 2 cells"),
         (b"user_id,password\n\na,\"secret\nb,c\n", "f, line 3: a quote is not closed"),
