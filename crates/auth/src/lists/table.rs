@@ -278,7 +278,7 @@ fn read_csv<const N: usize>(
         return Err(FileError::of_file(format!("a file may have {FILE_CELLS_MAX} cells; split it")));
     }
     let mut all = read_rows(csv);
-    let (line, head) = all.next().ok_or_else(|| no_head_line(columns))??;
+    let (line, head) = all.next().ok_or_else(|| no_head_line(csv.text, columns))??;
     let names: Vec<&str> = head.iter().map(|name| &*name.text).collect();
     let positions = positions(&names, columns).map_err(|cause| FileError::at(line, cause))?;
     ignored.add(&names, &positions);
