@@ -118,6 +118,8 @@ mod tests {
             for text in [rfc3339(seconds), local_time(ms), unpadded_local_time(ms), crate::log::rfc3339(ms)] {
                 assert_eq!(read_seconds(&text), Ok(seconds), "{text}");
             }
+        }
+        for seconds in [0, 951_782_400, 1_709_622_000, 4_102_444_799] {
             assert_eq!(human::age(&uptime(Duration::from_secs(seconds))), Ok(Duration::from_secs(seconds)));
         }
         for bytes in [0, 512, 101_449_728, 3 << 40] {

@@ -1,8 +1,8 @@
 //! A *review* is a check of a message that takes time, because another process decides (ADR 0040).
 
 use model::{ConnId, SessionGroups};
+use mqtt::Message;
 use mqtt::session::AckTicket;
-use mqtt::{Message, QoS};
 
 use crate::OwnedProfile;
 
@@ -54,11 +54,6 @@ pub(crate) struct UnroutedPublish {
 }
 
 impl PostponedMessage {
-    /// True if the message came in a PUBLISH that gets an acknowledgement.
-    pub fn needs_ack(&self) -> bool {
-        self.packet.is_some_and(|packet| packet.ack.qos() > QoS::AtMostOnce)
-    }
-
     /// The connection that has to wait; `None` for a will.
     pub fn conn(&self) -> Option<ConnId> {
         self.packet.map(|packet| packet.conn)

@@ -558,7 +558,7 @@ mod tests {
 
     #[test]
     fn a_connection_takes_a_new_value_as_its_row_says() {
-        let texts = "on false 1 7s 1KB 0.9 1,1s 1|1 t=1 file allow disconnect refuse lowest local both off";
+        let texts = "on false 1 7s 1KB 0.9 1,1s 1|1 t=1 file allow disconnect refuse lowest memory quorum both off";
         let before = Zone::read_by_name(&Reader::from_values(&Values::default()), "z");
         for row in Zone::rows() {
             let with = |text: &str| {
