@@ -354,7 +354,8 @@ rust | servers | sinks)
 clients) clients; examples; payloads; peers; browser; site; postgres ;;
 lab | stored) lab ;;
 stories) lab; postgres; payloads ;;
-chaos | soak | upgrade) lab; postgres ;;
+chaos | soak) lab; postgres ;;
+upgrade) lab; postgres; coap_clients ;;
 packages) packages ;;
 image)
 	apt buildah curl
