@@ -133,4 +133,3 @@ fn intern(name: String) -> Result<&'static str, String> {
     names.insert(name);
     Ok(name)
 }
-

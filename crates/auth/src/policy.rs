@@ -200,4 +200,3 @@ impl Sources {
 fn subject<'a>(stranger: Stranger<'a>, zone: &'a Zone) -> AclSubject<'a> {
     AclSubject::new(Stranger::NAME, stranger.username, SocketAddr::new(stranger.address, 1)).logged_in(zone, None)
 }
-

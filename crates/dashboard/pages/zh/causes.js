@@ -617,24 +617,20 @@ export const causes = {
   "the key has none of these fields": "该键没有这些字段",
   "the key has no field password_hash": "该键没有 password_hash 字段",
   "the query returns no row": "查询没有返回任何行",
-  "the password hash in the entry has the scheme {name}, which is not supported":
-    "条目中的密码哈希使用了不受支持的方案 {name}",
+  "the password hash in the entry has the scheme {name}, which is not supported": "条目中的密码哈希使用了不受支持的方案 {name}",
   "the password hash in the entry is {name}, but not bcrypt": "条目中的密码哈希是 {name}，但不是 bcrypt",
   "the {name} in the entry is not Base64": "条目中的 {name} 不是 Base64",
   "the {name} in the entry has a wrong length": "条目中的 {name} 长度不正确",
   "{name} of {entry} is no JSON: {why}": "{entry} 的 {name} 不是 JSON：{why}",
-  "auth.ldap.filters: the key {name} is not the name of an attribute":
-    "auth.ldap.filters：键 {name} 不是属性名",
+  "auth.ldap.filters: the key {name} is not the name of an attribute": "auth.ldap.filters：键 {name} 不是属性名",
   "the directory has more than one entry for the user {name}": "目录中用户 {name} 有多个条目",
-  "the field {name} has the type {type}, not String or Binary":
-    "字段 {name} 的类型是 {type}，而不是 String 或 Binary",
+  "the field {name} has the type {type}, not String or Binary": "字段 {name} 的类型是 {type}，而不是 String 或 Binary",
   "acl_query finds more than {n} documents": "acl_query 找到的文档超过 {n} 个",
   "the {name} in the answer to auth_cmd is no string": "auth_cmd 应答中的 {name} 不是字符串",
   "the answer to acl_cmd is no list of filters and numbers": "acl_cmd 的应答不是由过滤器和数字组成的列表",
   "the answer to acl_cmd has a filter without a number": "acl_cmd 的应答中有过滤器缺少数字",
   "the right for {name} cannot be used: {why}": "{name} 的权限无法使用：{why}",
-  "it is {value}, not 1, 2, 3, subscribe, publish, all or JSON":
-    "它是 {value}，而不是 1、2、3、subscribe、publish、all 或 JSON",
+  "it is {value}, not 1, 2, 3, subscribe, publish, all or JSON": "它是 {value}，而不是 1、2、3、subscribe、publish、all 或 JSON",
   "it is no JSON: {why}": "它不是 JSON：{why}",
   "an element of the answer to acl_cmd is no string": "acl_cmd 应答中的某个元素不是字符串",
   "it must return one column with the password hash, or two with the hash and the salt": "它必须返回一列密码哈希，或哈希和盐两列",
@@ -642,8 +638,7 @@ export const causes = {
     "它的列必须依次命名为 password 和 salt；请使用 `as password`",
   "the column {name} must be text or bytes, but has another type": "列 {name} 必须是文本或字节，但它是其他类型",
   "it returns several rows; add `limit 1`": "它返回了多行；请添加 `limit 1`",
-  "the column {name} has {value}, but only {other} counts":
-    "列 {name} 的值是 {value}，但只有 {other} 才有效",
+  "the column {name} has {value}, but only {other} counts": "列 {name} 的值是 {value}，但只有 {other} 才有效",
   "super_query must return one row with one column": "super_query 必须返回一行一列",
   "the query has no column password_hash": "查询没有 password_hash 列",
   "the column password_hash is a number": "password_hash 列是数字",

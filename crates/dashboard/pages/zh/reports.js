@@ -144,7 +144,8 @@ export const reports = {
   "Its listener was removed.": "其监听器已被删除。",
   "The node stopped, or joined or left a cluster.": "节点停止，或加入、离开了集群。",
   "The client sent a packet above max_packet_size.": "客户端的报文超过了 max_packet_size。",
-  "Its login was removed or banned, its certificate revoked, or its tenant suspended.": "其登录已被删除或封禁、证书已被吊销，或租户已被暂停。",
+  "Its login was removed or banned, its certificate revoked, or its tenant suspended.":
+    "其登录已被删除或封禁、证书已被吊销，或租户已被暂停。",
   "The client did something that the rules do not allow.": "客户端的操作被访问规则拒绝。",
   "The broker ended the connection: {+why}.": "Broker 断开了连接：{+why}。",
   "The user name or the password is wrong.": "用户名或密码错误。",

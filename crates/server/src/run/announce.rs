@@ -1,4 +1,4 @@
-//! What a start tells the operator: its log lines when it has succeeded, and the members that it waits for.
+//! The messages of a start: its log lines when it has succeeded, and the members that it waits for.
 
 use std::time::Duration;
 

@@ -91,4 +91,3 @@ impl PassStep {
         PassStep(step.map_or(0, |step| step.0 + 1))
     }
 }
-
