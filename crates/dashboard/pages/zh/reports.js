@@ -625,8 +625,7 @@ export const reports = {
   "set cluster.proto_dist to inet_tls on both, or on neither": "双方的 cluster.proto_dist 须都是或都不是 inet_tls",
   "the certificates in node.ssl_dist_optfile must be signed by an authority that the other side has in its cacertfile":
     "node.ssl_dist_optfile 中的证书须由对方 cacertfile 中的 CA 签发",
-  "it speaks no version of the protocol that this node, which speaks {ours}, knows": "对方不支持本节点的协议版本（{ours}）",
-  "it speaks versions {low} to {high} of the protocol, this node {ours}": "对方支持协议版本 {low} 到 {high}，本节点为 {ours}",
+  "it speaks no version of the protocol that this node knows": "对方不支持本节点的任何协议版本",
   "upgrade the older one; neighbouring versions understand one another": "请升级较旧的一方；相邻版本互相兼容",
   "the cookies differ": "cookie 不一致",
   "set node.cookie to the same on both (or node.cookie_accept while changing it) and restart":
