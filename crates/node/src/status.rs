@@ -166,6 +166,9 @@ pub struct ReplicaStatus {
     pub import: Option<ImportProgress>,
     /// This node goes on without the other one of two: `mqtt.session_alone_after`.
     pub is_alone: bool,
+    /// Always false. An answer of the API keeps each field that a release has given.
+    #[serde(default)]
+    pub has_old_rules: bool,
     /// The voters of one `node.rack`, if the others are no quorum without them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub vital_rack: Vec<String>,

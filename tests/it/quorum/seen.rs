@@ -23,7 +23,7 @@ fn a_filling_queue_and_a_node_that_is_alone_are_seen_until_they_are_over() {
     assert!(has_alarm(node, "holds its publishers back, but drops its oldest messages for new ones"));
     until("the queue is listed", || replica(node)["largest_queues"][0]["messages"] == 8);
     let (status, text) = (replica(node), node.ctl(&["durable", "status"]).out);
-    assert!(status["dropped"] == 0, "{status}");
+    assert!(status["dropped"] == 0 && status["has_old_rules"] == false, "{status}");
     for part in [" free\n", "Queued: 78.", "seconds, for first\n", "  device: 8 messages, 78.", " of 100.00K (78 %)"] {
         assert!(text.contains(part), "{part}: {text}");
     }

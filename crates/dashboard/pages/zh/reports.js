@@ -626,7 +626,6 @@ export const reports = {
   "the certificates in node.ssl_dist_optfile must be signed by an authority that the other side has in its cacertfile":
     "node.ssl_dist_optfile 中的证书须由对方 cacertfile 中的 CA 签发",
   "it speaks no version of the protocol that this node knows": "对方不支持本节点的任何协议版本",
-  "upgrade the older one; neighbouring versions understand one another": "请升级较旧的一方；相邻版本互相兼容",
   "the cookies differ": "cookie 不一致",
   "set node.cookie to the same on both (or node.cookie_accept while changing it) and restart":
     "请把双方的 node.cookie 设为相同（更换期间可用 node.cookie_accept）并重启",

@@ -151,7 +151,7 @@ impl ReplicaHost {
             import: self.driver.import().map(|import| ImportProgress { done: import.done, total: import.total }),
             // A peer that `cluster.autoclean` has removed may still go on alone too.
             is_alone: view.others.iter().any(|other| Some(other.key) == group.missed_peer),
-
+            has_old_rules: false,
             groups: Vec::new(),
             division: None,
         }
