@@ -1,6 +1,7 @@
 /** Chinese texts, by the English ones. */
 
 import { access } from "./zh/access.js";
+import { backups } from "./zh/backups.js";
 import { changes } from "./zh/changes.js";
 import { clients } from "./zh/clients.js";
 import { cluster } from "./zh/cluster.js";
@@ -31,4 +32,5 @@ export const chinese = {
   ...sso,
   ...tree,
   ...streams,
+  ...backups,
 };

@@ -1,4 +1,4 @@
-// Operators, applications and backups.
+// Operators, applications and exports.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { a, act, click, confirm, dialog, get, http, keepPassword, logIn, mayConnect, open, page, row, send, shows, step, submit } from "./browser.js";
@@ -45,13 +45,14 @@ await step("an application is added, gets a new secret, is switched off and remo
   assert.ok(!(await get("apps")).some((one) => one.app_id === "boards"));
 });
 
-await step("a backup is made, downloaded, deleted, uploaded and imported", async () => {
+await step("an export is made, downloaded, deleted, uploaded and imported", async () => {
   await send("POST", "banned", { as: "clientid", who: "saved" });
   await open("backups");
-  await act("Make a backup");
-  const [download] = await Promise.all([page.waitForEvent("download"), page.locator("a[download]").click()]);
-  await act("Delete");
-  assert.deepEqual(await get("data/export"), []);
+  await act("Make an export");
+  const made = row("emqx-export-");
+  const [download] = await Promise.all([page.waitForEvent("download"), made.locator("a[download]").click()]);
+  await act("Delete", made);
+  assert.ok(!(await get("data/export")).some(({ filename }) => filename === download.suggestedFilename()));
   await send("DELETE", "banned/clientid/saved");
   assert.ok(await mayConnect(a, "saved"));
   const [chooser] = await Promise.all([page.waitForEvent("filechooser"), click("Upload a file")]);

@@ -1,4 +1,4 @@
-/** Exports of the cluster's data: make, keep and import them. */
+/** Whole backups and exports. A file may have any size, so no script reads one: links download them, and `fetch` streams a `File`. */
 
 import { useAnswer } from "../answer.js";
 import { may, request, segment, urlOf } from "../api.js";
@@ -8,8 +8,9 @@ import { ask, change, note } from "../parts/dialog.js";
 import { nodeLink } from "../parts/names.js";
 import { Card, Meter, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
-import { useRef } from "../vendor/preact.js";
+import { useRef, useState } from "../vendor/preact.js";
 import { t } from "../words.js";
+import { ContinuousBackup } from "./backups/continuous.js";
 
 /**
  * @typedef {{ filename: string, size: number, created_at: string, node: string }} File
@@ -20,15 +21,26 @@ import { t } from "../words.js";
 const NAMES_MAX = 20;
 
 export function Backups() {
-  if (may("administrator")) return html`<${Files} />`;
+  if (may("administrator"))
+    return html`<${Page} title=${t("Backups")}><${ContinuousBackup} /><${WholeBackup} /><${Exports} /><//>`;
   return html`<${Page} title=${t("Backups")}><p class="message">${t("Only administrators see the backups.")}</p><//>`;
 }
 
-function Files() {
+/** A refusal has the status 200, so the attribute `download` would save it as the backup. A new tab shows it instead. */
+const WholeBackup = () => html`
+  <${Card} title=${t("Whole backup")}
+    actions=${html`<a class="button" href=${urlOf("backup/archive")} target="_blank">${t("Download a whole backup")}</a>`}>
+    <p>${t("One file has the data of the running cluster, with its sessions, queues and streams. It lacks the directory etc of each node, and the sessions and buffers that are not replicated.")}</p>
+    <p><b>${t("It is not encrypted.")}</b> ${t("This command restores it on a node without data:")} <code>flockmq backup restore FILE</code></p>
+  <//>
+`;
+
+function Exports() {
   /** @type {import("../answer.js").Live<File[]>} */
   const found = useAnswer("data/export");
   const own = useAnswer("nodes/self", {}, { every: 0 }).data?.node;
   const picker = useRef(/** @type {HTMLInputElement | null} */ (null));
+  const [uploads, setUploads] = useState(/** @type {{ name: string }[]} */ ([]));
   const files = found.data && [...found.data].reverse();
 
   const upload = async () => {
@@ -37,7 +49,12 @@ function Files() {
     if (!file) return;
     const { name } = file;
     const send = async () => {
-      await request("POST", "data/file", { query: { raw: true, filename: name }, body: file });
+      setUploads((all) => [...all, file]);
+      try {
+        await request("POST", "data/file", { query: { raw: true, filename: name }, body: file });
+      } finally {
+        setUploads((all) => all.filter((one) => one !== file));
+      }
       found.reload();
     };
     // The same file can be chosen again.
@@ -91,20 +108,17 @@ function Files() {
   const actions = html`
     <input type="file" accept=".json,.gz" hidden ref=${picker} onChange=${upload} />
     <button onClick=${() => picker.current?.click()}>${t("Upload a file")}</button>
-    <button class="main" onClick=${() => makeExport(found.reload)}>${t("Make a backup")}</button>
+    <button onClick=${() => makeExport(found.reload)}>${t("Make an export")}</button>
   `;
   return html`
-    <${Page} title=${t("Backups")} actions=${actions}>
-      <${Card}>
-        <p>${t("A backup has the settings of the cluster, tenants, users, ACL rules, bans, accounts, rules, resources, schemas, and the definitions of streams and queues. Unless a schedule made it, it has the retained messages too. Protect it: it has password hashes, and the secrets of resources and settings as plain text.")}</p>
-        <p>${t("It lacks the directory etc of each node, with its files of settings and certificates, and the plugins and modules that each node has loaded. It also lacks sessions, and the messages that wait or are in streams.")}</p>
-      <//>
-      <${Card} title=${t("Files")}>
-        <${State} of=${found} />
-        <${Silent} silent=${found.meta?.silent} />
-        <${Table} name="backups" caption=${t("Files")} columns=${columns} rows=${files} id=${(/** @type {File} */ one) => `${one.node} ${one.filename}`}
-          silent=${found.meta?.silent} empty=${t("There is no backup yet.")} />
-      <//>
+    <${Card} title=${t("Exports")} actions=${actions}>
+      <p>${t("An export has the settings of the cluster, tenants, users, ACL rules, bans, accounts, rules, resources, schemas, and the definitions of streams and queues. Unless a schedule made it, it has the retained messages too. Protect it: it has password hashes, and the secrets of resources and settings as plain text.")}</p>
+      <p>${t("It lacks the directory etc of each node, with its files of settings and certificates, and the plugins and modules that each node has loaded. It also lacks sessions, and the messages that wait or are in streams.")}</p>
+      ${uploads.map(({ name }) => html`<p class="message" role="status">${t("Uploading {name}…", { name })}</p>`)}
+      <${State} of=${found} />
+      <${Silent} silent=${found.meta?.silent} />
+      <${Table} name="backups" caption=${t("Exports")} columns=${columns} rows=${files} id=${(/** @type {File} */ one) => `${one.node} ${one.filename}`}
+        silent=${found.meta?.silent} empty=${t("There is no export yet.")} />
     <//>
   `;
 }
@@ -112,9 +126,9 @@ function Files() {
 /** @param {() => void} reload */
 function makeExport(reload) {
   ask({
-    title: t("Make a backup"),
+    title: t("Make an export"),
     text: html`<p>${t("This node writes a file with the data of the whole cluster. Clients are not affected.")}</p><${Progress} />`,
-    yes: t("Make a backup"),
+    yes: t("Make an export"),
     action: async () => {
       const { data } = await request("POST", "data/export");
       note(t("{name} is ready.", { name: data.filename }));

@@ -92,6 +92,13 @@ export const causes = {
   "Validation error: unexpected issuer URI {found} (expected {issuer})": "签发方是 {found}，而不是 {issuer}",
   "{key} invalid, single sign-on needs it": "单点登录需要设置 {key}",
   "{key} invalid, needs https, except on this host": "{key} 必须使用 https，本机地址除外",
+  "{key} invalid, must be a public key, which begins with age1pq1: `flockmq backup key FILE` prints one":
+    "{key} 必须是以 age1pq1 开头的公钥：可用 `flockmq backup key FILE` 生成",
+  "{key} invalid, must be an absolute path, or s3:RESOURCE/FOLDER with the id of a resource of the type backend_s3":
+    "{key} 必须是绝对路径，或 s3:RESOURCE/FOLDER（RESOURCE 为 backend_s3 类型资源的 ID）",
+  "{key} invalid, needs backup.key: `flockmq backup key FILE` makes one":
+    "{key} 需要 backup.key：可用 `flockmq backup key FILE` 生成",
+  "{key} invalid, must be at least 1s": "{key} 至少为 1s",
   "{key} invalid, must end with a slash": "{key} 必须以斜杠结尾",
   "{key} invalid, must be a URL without login, query and fragment": "{key} 必须是不含登录信息、查询和片段的 URL",
   "{key} invalid, needs dashboard.sso.tenant_claim": "{key} 需要同时设置 dashboard.sso.tenant_claim",
@@ -117,6 +124,26 @@ export const causes = {
   restart: "重启",
   "certfile and keyfile are not both set": "须同时设置 certfile 和 keyfile",
   "The backup of the data has failed: {+why}": "数据备份失败：{+why}",
+  "it needs over a tenth of the free disk. Free the disk, or set backup.interval":
+    "所需空间超过磁盘剩余空间的十分之一。请释放磁盘空间，或设置 backup.interval",
+  "the files in etc/ and the login key; data/loaded_plugins and data/loaded_modules; sessions and buffers that are not replicated; the values of CoAP; traces, logs and histories":
+    "etc/ 中的文件和登录密钥；data/loaded_plugins 和 data/loaded_modules；未复制的会话和缓冲区；CoAP 的值；追踪、日志和历史记录",
+  "Sinks, sources, bridges and backups are paused after a restore: flockmq backup resume":
+    "恢复备份后，数据目标、消息来源、桥接和备份已暂停：flockmq backup resume",
+  "paused after a restore: flockmq backup resume": "恢复备份后已暂停：flockmq backup resume",
+  "The continuous backup trails by more than 10 s: {+why}": "持续备份滞后超过 10 秒：{+why}",
+  "its target is too slow, or a session group has no quorum": "备份目标过慢，或某个会话组没有多数派",
+  "backup.key is no public key of age: {why}": "backup.key 不是 age 公钥：{why}",
+  "there is no resource {id} of the type {type}": "没有类型为 {type} 的资源 {id}",
+  "session group {n} has no quorum: flockmq durable status": "会话组 {n} 没有多数派：flockmq durable status",
+  "the sessions are replicated now": "会话现已改为复制存储",
+  "its replica of session group {n} has ended": "其会话组 {n} 的副本已终止",
+  "too many backups are under way": "正在进行的备份过多",
+  "the session groups have changed": "会话组已变更",
+  "the node has restarted, or has waited too long": "节点已重启，或等待时间过长",
+  "the node has no such journal": "节点上没有该日志",
+  "the replica has caught up by a snapshot": "副本已通过快照追平",
+  "the disk of this node is stuck": "本节点的磁盘无响应",
   "it was absent for longer than cluster.autoclean": "其缺席时间超过了 cluster.autoclean",
   "an operator has removed it": "运维人员移除了它",
   "a new node of the same name has taken its place": "同名的新节点取代了它",
@@ -279,6 +306,7 @@ export const causes = {
   "Cannot assign requested address": "无法使用该地址",
   "Permission denied": "权限不足",
   "No such file or directory": "文件或目录不存在",
+  "Not a directory": "不是目录",
   "No space left on device": "磁盘空间不足",
   "Read-only file system": "文件系统只读",
   "Input/output error": "读写错误",

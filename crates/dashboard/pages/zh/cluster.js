@@ -39,13 +39,13 @@ export const cluster = {
   Import: "导入",
   "Download or delete it on the dashboard of this node.": "请在该节点的 Dashboard 中下载或删除。",
   "Upload a file": "上传文件",
-  "Make a backup": "创建备份",
-  "A backup has the settings of the cluster, tenants, users, ACL rules, bans, accounts, rules, resources, schemas, and the definitions of streams and queues. Unless a schedule made it, it has the retained messages too. Protect it: it has password hashes, and the secrets of resources and settings as plain text.":
-    "备份包含集群配置、租户、用户、访问规则、黑名单、账号、规则、资源、Schema，以及消息流和队列的定义。非定时生成的备份还包含保留消息。请妥善保管：其中有密码哈希，资源和配置中的密钥是明文。",
+  "Make an export": "创建导出文件",
+  "An export has the settings of the cluster, tenants, users, ACL rules, bans, accounts, rules, resources, schemas, and the definitions of streams and queues. Unless a schedule made it, it has the retained messages too. Protect it: it has password hashes, and the secrets of resources and settings as plain text.":
+    "导出文件包含集群配置、租户、用户、访问规则、黑名单、账号、规则、资源、Schema，以及消息流和队列的定义。非定时生成的导出文件还包含保留消息。请妥善保管：其中有密码哈希，资源和配置中的密钥是明文。",
   "It lacks the directory etc of each node, with its files of settings and certificates, and the plugins and modules that each node has loaded. It also lacks sessions, and the messages that wait or are in streams.":
-    "备份不包含每个节点的 etc 目录（配置文件和证书）及其已加载的插件和模块，也不包含会话、等待中的消息和消息流中的消息。",
-  Files: "文件",
-  "There is no backup yet.": "尚无备份。",
+    "导出文件不包含每个节点的 etc 目录（配置文件和证书）及其已加载的插件和模块，也不包含会话、等待中的消息和消息流中的消息。",
+  Exports: "导出文件",
+  "There is no export yet.": "尚无导出文件。",
   "This node writes a file with the data of the whole cluster. Clients are not affected.":
     "本节点把整个集群的数据写入文件，客户端不受影响。",
   "{name} is ready.": "{name} 已创建。",

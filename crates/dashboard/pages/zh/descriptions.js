@@ -104,8 +104,14 @@ export const descriptions = {
   "Outdated TLS of clients: versions below 1.2, certificates signed with SHA-1, RSA keys below 2,048 bits. `allow` warns once a day of each kind. Without this line a listener whose `tls_versions` names such a version allows all three.":
     "客户端的过时 TLS：低于 1.2 的版本、SHA-1 签名的证书、小于 2,048 位的 RSA 密钥。`allow` 对每一类每天警告一次。没有此行时，`tls_versions` 中列出此类版本的监听器允许这三类。",
   "Number of threads that serve clients; 0 is one for each core.": "服务客户端的线程数；0 表示每核一个。",
-  "Interval of the backups in `data/backup`, such as `1d`.": "备份到 `data/backup` 的间隔，如 `1d`。",
-  "Number of these backups that are kept.": "保留的定时备份数量。",
+  "Interval of the exports in `data/backup`. Without this line only one node writes them, within a tenth of its free disk.":
+    "导出到 `data/backup` 的间隔。未配置此项时只有一个节点写入，且最多占用其磁盘剩余空间的十分之一。",
+  "The age up to which backups are kept, such as `30d`. A plain number counts exports, and days of the continuous backup.":
+    "备份的保留时长，如 `30d`。纯数字表示导出文件的个数，以及持续备份的天数。",
+  "Place of the continuous backup: a directory, or `s3:RESOURCE/FOLDER` with the id of a resource of the type `backend_s3`.":
+    "持续备份的位置：一个目录，或 `s3:RESOURCE/FOLDER`，其中 RESOURCE 为 `backend_s3` 类型资源的 ID。",
+  "Public key of age, to which the continuous backup is encrypted. `flockmq backup key` makes one.":
+    "用于加密持续备份的 age 公钥。可用 `flockmq backup key` 生成。",
   "Address on which this node listens for its peers. Without this line: all addresses, or only a loopback address in `node.name`.":
     "本节点监听其他节点的地址。未设置时为所有地址；`node.name` 为回环地址时只监听该地址。",
   "First port that this node tries for its peers, if `WITH_EPMD` is set.": "设置 `WITH_EPMD` 时，节点间通信尝试的起始端口。",
@@ -1161,6 +1167,10 @@ export const descriptions = {
     "规则跳过 Broker 在 `$SYS` 下的消息，即使规则指定了这些主题。",
   "With `on` or `on, qos0` to `on, qos2`, an event that a rule uses is also published as JSON to `$events/NAME`. The names: client_connected, client_disconnected, session_subscribed, session_unsubscribed, message_delivered, message_acked, message_dropped.":
     "设为 `on` 或 `on, qos0` 至 `on, qos2` 时，规则使用的事件还会以 JSON 发布到 `$events/NAME`。名称：client_connected、client_disconnected、session_subscribed、session_unsubscribed、message_delivered、message_acked、message_dropped。",
+  "Returns the lag of the continuous backup, and the times that it can restore.": "返回持续备份的滞后时间及其可恢复的时间段。",
+  "Streams a whole backup of the running cluster, with its sessions, queues and streams. It is not encrypted.":
+    "以流的形式返回运行中集群的完整备份，含会话、队列和消息流。备份未加密。",
+  "Starts the sinks, sources, bridges and backups of a restored cluster.": "启动已恢复集群的数据目标、消息来源、桥接和备份。",
   "Writes users, ACL rules, bans, accounts, rules, resources, retained messages and the settings of the cluster to a file in data/backup. It lacks sessions, and the messages of queues, streams and buffers. ?retained=false leaves the retained messages out.":
     "把用户、访问规则、封禁、账号、规则、资源、保留消息和集群级配置写入 data/backup 中的文件。不含会话，也不含队列、消息流和缓冲区中的消息。带 ?retained=false 时不含保留消息。",
   "Lists the files of exports of all running nodes, the oldest first.": "列出所有运行中节点的导出文件，最早的在前。",

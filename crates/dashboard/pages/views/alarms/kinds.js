@@ -16,6 +16,7 @@ function kinds() {
   const draining = { view: "draining", title: t("Show evacuations and rebalances") };
   const drops = { view: "counters", title: t("Drops by reason") };
   const clients = { view: "clients", title: t("Show the clients") };
+  const backups = { view: "backups", title: t("Show the backups") };
   return {
     node_not_joined: {
       title: t("A node has not joined its cluster"),
@@ -295,6 +296,18 @@ function kinds() {
       text: t("The listener uses the old file, and stays closed after a restart."),
       todo: t("Replace its files. The node reads them by itself."),
       more: listeners,
+    },
+    restore_paused: {
+      title: t("The cluster is paused after a restore"),
+      text: t("Sinks, sources, bridges, discovery and the continuous backup do not run."),
+      todo: t("Resume the cluster, unless this is a rehearsal."),
+      more: backups,
+    },
+    backup_lags: {
+      title: t("The continuous backup lags"),
+      text: t("It trails by more than 10 s. If the cluster is lost now, the later data is lost too."),
+      todo: t("Repair the target, or the quorum of the sessions. The alarm names the cause."),
+      more: backups,
     },
     backup_failed: {
       title: t("A scheduled backup has failed"),
