@@ -59,6 +59,8 @@ conda() {
 	echo "$*" >"$to/installed"
 }
 
+s3_server() { conda s3 seaweedfs=4.18; }
+
 # Only the program is needed. The broker that the package starts would occupy port 1883.
 mosquitto_broker() {
 	command -v mosquitto >/dev/null && return 0
@@ -226,7 +228,7 @@ heavy_sinks() {
 	[[ -x /usr/lib/rabbitmq/bin/rabbitmq-server ]] || without_service rabbitmq-server
 	[[ -x /usr/sbin/clickhouse-server ]] || without_service clickhouse-server
 	apt python3-pika
-	conda s3 seaweedfs=4.18
+	s3_server
 	conda minio minio-server
 	python_package chdb chdb 'chdb-core==26.*'
 	debian_13 timescaledb "postgresql-17-timescaledb postgresql-17" usr/lib/postgresql/17/bin/{initdb,postgres,psql}
@@ -353,7 +355,7 @@ rust | servers | sinks)
 	;;
 clients) clients; examples; payloads; peers; browser; site; postgres ;;
 lab | stored) lab ;;
-stories) lab; postgres; payloads ;;
+stories) lab; postgres; payloads; s3_server ;;
 chaos | soak) lab; postgres ;;
 upgrade) lab; postgres; coap_clients ;;
 packages) packages ;;
@@ -373,7 +375,7 @@ bench)
 	;;
 install) lab; install ;;
 containers) containers ;;
-scripts) clients; examples; payloads; peers; browser; site; lab; install; postgres ;;
-test | groups) clients; examples; payloads; peers; browser; site; lab; install; back_ends ;;
+scripts) clients; examples; payloads; peers; browser; site; lab; install; postgres; s3_server ;;
+test | groups) clients; examples; payloads; peers; browser; site; lab; install; back_ends; s3_server ;;
 *) die "there is no target or area \"${1:-}\"; the areas of make test-all are: rust servers install stored clients lab stories scripts upgrade containers sample groups sinks unsafe" ;;
 esac

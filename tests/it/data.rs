@@ -187,6 +187,14 @@ fn backups_are_made_on_a_schedule_and_only_they_are_deleted() {
 }
 
 #[test]
+fn the_shipped_schedule_does_not_begin_with_the_start() {
+    let mut node = Node::new();
+    node.start();
+    until("the node answers", || node.ctl(&["data", "export"]).code == 0);
+    assert_eq!(files(&node).len(), 1, "{:?}", files(&node));
+}
+
+#[test]
 fn a_scheduled_backup_restores_retained_messages() {
     let (mut old, mut new) = (Node::new(), Node::new());
     old.start().client("writer").retain("kept", "yes");

@@ -226,6 +226,9 @@ GET resource_types/web_hook/resources
 GET data/export
 GET data/file/mine.json
 GET data/progress
+GET backup
+GET backup/archive
+POST backup/resume
 GET manifest
 GET manifest/progress
 GET audit

@@ -2,6 +2,7 @@
 //! other parts of a real node. The logic of shards and replicas has its stories in `crates/sim/tests/scenarios/quorum/`.
 
 mod absent;
+mod backups;
 mod buffers;
 mod crowds;
 mod dead_letters;

@@ -8,6 +8,7 @@ use management::Admin;
 use management::access::accounts::Accounts;
 use management::access::users;
 use management::audit::Audit;
+use management::backup::{self, continuous};
 use management::draining::donor::Donor;
 use management::load_history::LoadHistory;
 use management::measurements::Measurements;
@@ -83,6 +84,7 @@ impl Service {
             plugins,
             settings_turn: Default::default(),
             transfer: Transfer::new(node.clone()),
+            backup: Default::default(),
             load: LoadHistory::new(node.name().to_owned()).into(),
             usage,
             cluster_sessions_max: Default::default(),
@@ -246,12 +248,19 @@ impl Service {
     }
 }
 
-/// Runs the scheduled backups and configures the audit file, and updates both when the settings change.
+/// Runs the backups and configures the audit file, and updates both when the settings change.
 async fn run_backups_and_audit(admin: Arc<Admin>) {
     let Admin { node, transfer, audit, .. } = &*admin;
-    let back_up = |schedule| backups::run_backup_schedule(schedule, transfer.clone(), node.alarms().clone());
+    let back_up = |schedule| backups::run_backup_schedule(schedule, transfer.clone(), node);
+    let weak = Arc::downgrade(&admin);
+    admin.metrics.add_source(move || Vec::from_iter(weak.upgrade().map(|admin| continuous::lag_metric(&admin))));
+    let schedule =
+        |settings: &config::Settings| (settings.backups.clone(), settings.values.text("backup.interval").is_none());
     tokio::join!(
-        node.clone().run_with_settings(|settings| settings.backups, back_up),
+        backup::keep_house(&admin),
+        node.clone().run_with_settings(schedule, back_up),
+        node.clone()
+            .run_with_settings(|settings| settings.backups.clone(), |it| continuous::take_part(admin.clone(), it)),
         node.clone().run_with_settings(|settings| settings.log.audit.clone(), |file| audit.configure(file)),
     );
 }

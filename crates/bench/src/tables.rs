@@ -1,5 +1,6 @@
 //! All loads. Each module has the rows of one page in `docs/dev/benchmarks/`, which describes the method.
 
+mod backups;
 mod durable;
 mod gateways;
 mod logins;
@@ -26,6 +27,7 @@ const PAGES: &[&[Load]] = &[
     views::ROWS,
     streams::ROWS,
     routes::ROWS,
+    backups::ROWS,
     operations::ROWS,
 ];
 

@@ -85,7 +85,7 @@ pub use settings::log::{Audit, Level, Log, LogTo};
 pub use settings::management::{HttpListener, HttpTls, InitialAccount, Management};
 pub use settings::modules::{EXPROTO_REFUSAL, Modules, SlowSubscriptions};
 pub use settings::monitoring::{OpenTelemetry, PushGateway};
-pub use settings::node::{Backups, MemoryLimit, Node, port_offset, validate_node_name};
+pub use settings::node::{BackupTarget, Backups, MemoryLimit, Node, Retention, port_offset, validate_node_name};
 pub use settings::proxies::TrustedProxies;
 pub use settings::retainer::Retainer;
 pub use settings::rewriting::{Rewriting, ServerSubscription};

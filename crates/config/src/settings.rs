@@ -102,8 +102,8 @@ pub struct Settings {
     pub web_hook: WebHook,
     /// The settings `alarm.*`.
     pub alarms: Alarms,
-    /// The settings for scheduled backups; `None` if they are off.
-    pub backups: Option<Backups>,
+    /// `backup.*`.
+    pub backups: Backups,
     /// The alarm thresholds for the host, from `os_mon.*`.
     pub host_alarms: HostAlarms,
     /// `management.*` and `dashboard.*`.
@@ -140,7 +140,7 @@ impl Settings {
             node: Node::read(reader, reader.values.text("cluster.proto_dist"), environment.epmd_port()),
             cluster: Cluster::read(reader),
             log: Log::read(reader),
-            backups: Some(Backups::read(reader)).filter(|backups| !backups.interval.is_zero()),
+            backups: Backups::read(reader),
             revocation: RevocationPace::read(reader),
             bridges: bridge::read_bridges(reader),
             broker: Broker::read(reader),

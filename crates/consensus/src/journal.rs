@@ -23,7 +23,7 @@ pub(crate) const FORMAT: u8 = 2;
 pub const RECORD_HEADER_BYTES: u64 = 20;
 /// Record types, stored in the first byte of a record: a [`RaftRecord`] with optional [`JournalNotes`], blobs outside any
 /// entry, or the [`Usage::Served`] marker, which earlier versions skip.
-const TURN: u8 = 0;
+pub(crate) const TURN: u8 = 0;
 const BLOBS: u8 = 1;
 pub(crate) const USED: u8 = 2;
 /// Minimum size of an entry that is written by reference. Smaller entries are faster to copy.

@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 mod archive;
+mod backup;
 mod blob;
 mod budget;
 mod capacity;
@@ -39,6 +40,7 @@ mod recovery;
 mod tests;
 mod timing;
 
+pub use backup::{cut_record, entries_of_record};
 pub use blob::{AddressMap, Blob, BlobContents, JournaledBytes, LiveBlobSet, PendingPiece};
 pub use bytes::Bytes;
 pub use capacity::{Capacity, DiskUse, Shortage};

@@ -139,6 +139,12 @@ impl Delivery {
         self.0.queues.lock().clone().iter().for_each(|queue| queue.change(|_| ()));
     }
 
+    /// Begins or ends the pause after a restore.
+    pub fn hold(&self, is_held: bool) {
+        self.0.common.is_held.store(is_held, Ordering::Relaxed);
+        self.0.queues.lock().clone().iter().for_each(|queue| queue.change(|_| ()));
+    }
+
     /// Makes the queues give the records that only this node has to its peers, unless their sinks take them at once.
     pub fn begin_hand_over(&self) -> HandOver {
         HandOver(self.0.common.hand_overs.clone())

@@ -135,6 +135,7 @@ impl Engine {
 
     pub fn environment(&self) -> Environment {
         let mut environment = Environment::new(self.node.name(), &self.node.settings().node.data_dir);
+        environment.is_paused = self.node.is_paused_after_restore();
         environment.schemas = Arc::clone(&self.memories.schemas.registry());
         environment
     }
@@ -383,7 +384,7 @@ impl Engine {
         let outdated = net::tls::in_use::take_outdated();
         let is_repaired = |it: &&RunningResource| {
             (!it.is_open || outdated.contains(&crate::environment::tls_user(&it.definition.id)))
-                && resource::open(&it.definition, &self.environment()).is_ok()
+                && resource::open_for_use(&it.definition, &self.environment()).is_ok()
         };
         self.running.lock().resources.values().filter(is_repaired).map(|it| it.definition.id.clone()).collect()
     }

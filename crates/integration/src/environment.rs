@@ -75,6 +75,8 @@ pub struct Environment {
     pub schemas: Arc<::schemas::Registry>,
     /// The id of the resource that is opened to run. Empty for a check.
     pub resource: String,
+    /// See [`node::Node::is_paused_after_restore`].
+    pub is_paused: bool,
     uploads: PathBuf,
 }
 
@@ -82,6 +84,7 @@ impl Environment {
     pub fn new(node: &str, data_dir: &std::path::Path) -> Environment {
         let name = format!("{UPLOADS}{:016x}", u64::from_ne_bytes(platform::random::bytes()));
         Environment {
+            is_paused: false,
             node: node.to_owned(),
             data_dir: data_dir.to_owned(),
             schemas: Arc::default(),

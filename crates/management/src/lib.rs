@@ -5,6 +5,7 @@
 pub mod access;
 pub mod audit;
 pub mod auth_sources;
+pub mod backup;
 mod client_scan;
 pub mod cluster_files;
 pub mod concealing;

@@ -1,6 +1,7 @@
 //! The handle of a running node: the one way in which features reach it (ADR 0037).
 
 mod alarms;
+pub(crate) mod backup;
 mod buffers;
 mod clients;
 mod evacuate;

@@ -31,10 +31,12 @@ pub mod status;
 pub mod tenants;
 
 pub use ::control::lifecycle::{Availability, LifecyclePhase};
+pub use ::control::wire_ids::{ACCESS, REGISTRATIONS, RETAINED};
 pub use broker::{RemainingClientCounts, SessionMoveCounts};
 pub use control::message::{ClusterMetrics, RouteOwner};
 pub use drop_alarms::{DropReasonStats, NodeDrops};
 pub use events::NodeEvent;
+pub use handle::backup::{BACKUP, RESTORED};
 pub use handle::observe::{ObserverHandle, Subscriber};
 pub use handle::{
     AlarmHandle, Busy, GatewayClient, Node, NodeMetrics, PublishReceipt, Publisher, Records, SinkBuffersHandle,

@@ -9,6 +9,7 @@ mod import;
 mod own_data;
 mod prepare;
 mod reaper;
+mod restore;
 mod reunion;
 mod settings;
 mod sockets;
@@ -66,7 +67,8 @@ pub fn run(settings: Settings, ready: StartupReporter) -> Result<(), StartError>
     ended
 }
 
-async fn serve(settings: Settings, ready: StartupReporter) -> Result<(), StartError> {
+async fn serve(mut settings: Settings, ready: StartupReporter) -> Result<(), StartError> {
+    restore::pause_discovery(&mut settings);
     let mut stop_signal = std::pin::pin!(stop::wait_for_signal());
     let hangup = stop::reload_signal();
     examine::check_encodings(&settings).map_err(StartError)?;

@@ -15,6 +15,7 @@
 
 mod catalog;
 mod checkpoint;
+mod following;
 pub mod format_1;
 mod packed;
 mod reader;
@@ -33,6 +34,7 @@ use bytes::Bytes;
 use catalog::JournalFile;
 pub use catalog::{Catalog, hard_link_journal};
 pub use checkpoint::{COPIES as CHECKPOINT_FILES, NewCheckpoint};
+pub use following::FrozenJournal;
 pub use packed::Packing;
 pub use record::HEADER_BYTES;
 use unsynced::UnsyncedRecords;

@@ -13,6 +13,7 @@ pub mod alarms;
 pub mod audit;
 mod auth_sources;
 pub(crate) mod back_ends;
+mod backup;
 pub mod bans;
 mod bridges;
 pub(crate) mod buffers;

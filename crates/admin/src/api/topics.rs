@@ -87,6 +87,7 @@ pub(super) static TOPICS: &[EndpointGroup] = &[
     EndpointGroup("bridges", bridges::ENDPOINTS, bridges::QUERIES),
     EndpointGroup("links", links::ENDPOINTS, links::QUERIES),
     EndpointGroup("data", data::ENDPOINTS, data::QUERIES),
+    EndpointGroup("backup", super::backup::ENDPOINTS, management::backup::QUERIES),
     EndpointGroup("manifest", super::manifest::ENDPOINTS, management::manifest::settling::QUERIES),
     EndpointGroup("shared_files", &[], management::cluster_files::QUERIES),
     EndpointGroup("audit", audit::ENDPOINTS, audit::QUERIES),

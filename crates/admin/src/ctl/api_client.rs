@@ -319,7 +319,7 @@ fn decode<T: DeserializeOwned>(answer: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(answer).map_err(Failure::invalid_answer)
 }
 
-fn new_runtime() -> Result<Runtime, Failure> {
+pub(super) fn new_runtime() -> Result<Runtime, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|error| Failure::Broken(error.to_string()))
 }

@@ -10,6 +10,7 @@ mod accounts;
 mod acl;
 mod alarms;
 pub(crate) mod api_client;
+mod backup;
 mod bans;
 mod bridges;
 mod buffers;
@@ -89,6 +90,7 @@ static TOPICS: &[&[Command]] = &[
     accounts::COMMANDS,
     tenants::COMMANDS,
     data::COMMANDS,
+    backup::COMMANDS,
     conf::COMMANDS,
     modules::COMMANDS,
     hook_servers::COMMANDS,

@@ -5,7 +5,8 @@ use axum::http::Method;
 
 /// True if a path shows or changes accounts, also by a file or by taking back a change of settings.
 pub(crate) fn reaches_accounts(path: &str) -> bool {
-    const TOPICS: [&str; 7] = ["apps", "users", "change_pwd", "data/file", "data/import", "settings/undo", "sso"];
+    const TOPICS: [&str; 8] =
+        ["apps", "users", "change_pwd", "data/file", "data/import", "backup/archive", "settings/undo", "sso"];
     path.strip_prefix("/api/v4/").is_some_and(|topic| TOPICS.iter().any(|start| topic.starts_with(start)))
 }
 
@@ -54,6 +55,7 @@ pub(crate) fn needed_role(method: &Method, path: &str, name: &str) -> Role {
                 "apps",
                 "users",
                 "data",
+                "backup",
                 "audit",
                 "settings/history",
                 "cluster/doctor",

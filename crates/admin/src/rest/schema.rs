@@ -185,6 +185,15 @@ impl AnswerSchema for Archive {
     }
 }
 
+/// A tar file, compressed by Zstandard.
+pub enum ZstdArchive {}
+
+impl AnswerSchema for ZstdArchive {
+    fn content(_: &mut SchemaGenerator) -> Value {
+        download("application/zstd")
+    }
+}
+
 /// A stream with one JSON object in each line.
 pub enum JsonLines {}
 

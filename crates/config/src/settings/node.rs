@@ -71,12 +71,50 @@ settings! {
     }
 
     /// `backup.*`.
-    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct Backups(reader) @ AtOnce {
-        /// Interval of the backups in `data/backup`, such as `1d`.
-        interval: Duration = backup_interval, ["backup.interval": DurationOr["off"] = "off"];
-        /// Number of these backups that are kept.
-        keep: usize = positive_number, ["backup.keep": Integer = "7"];
+        /// Interval of the exports in `data/backup`. Without this line only one node writes them, within a tenth of its free disk.
+        interval: Duration = backup_interval, ["backup.interval": DurationOr["off"] = "1d"];
+        /// The age up to which backups are kept, such as `30d`. A plain number counts exports, and days of the continuous backup.
+        keep: Retention = retention, ["backup.keep": Text = "7"];
+        continuous: Option<BackupTarget> = backup_target, {
+            /// Place of the continuous backup: a directory, or `s3:RESOURCE/FOLDER` with the id of a resource of the type `backend_s3`.
+            "backup.target": Text;
+            /// Public key of age, to which the continuous backup is encrypted. `flockmq backup key` makes one.
+            "backup.key": Text;
+        };
+    }
+}
+
+/// The value of `backup.keep`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Retention {
+    Count(usize),
+    Age(Duration),
+}
+
+/// The values of `backup.target` and `backup.key`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BackupTarget {
+    pub place: String,
+    pub key: String,
+}
+
+impl Backups {
+    /// The number of exports that are kept.
+    pub fn exports_kept(&self) -> usize {
+        match self.keep {
+            Retention::Count(count) => count,
+            Retention::Age(age) => age.as_secs().div_ceil(self.interval.as_secs().max(1)) as usize,
+        }
+    }
+
+    /// The time that the continuous backup reaches back.
+    pub fn time_kept(&self) -> Duration {
+        match self.keep {
+            Retention::Count(days) => Duration::from_secs((days as u64).saturating_mul(86_400)),
+            Retention::Age(age) => age,
+        }
     }
 }
 
@@ -206,6 +244,33 @@ fn read_stop_timeout(setting: &Setting, health_check: Duration) -> Duration {
 }
 
 /// Returns zero for `off`.
+fn retention(setting: &Setting) -> Retention {
+    if setting.text().is_none_or(|text| !text.ends_with(char::is_alphabetic)) {
+        return Retention::Count(positive_number(setting));
+    }
+    let age = duration(setting);
+    setting.require(age >= Duration::from_secs(1), "must be at least 1s");
+    Retention::Age(age)
+}
+
+fn backup_target([target, key]: &[Setting; 2]) -> Option<BackupTarget> {
+    let key_text = key.text().unwrap_or_default();
+    let is_key = key_text.starts_with("age1pq1") && key_text.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    key.require(
+        is_key || key_text.is_empty(),
+        "must be a public key, which begins with age1pq1: `flockmq backup key FILE` prints one",
+    );
+    let place = target.text().filter(|place| !matches!(*place, "" | "off"))?;
+    let is_place = place.starts_with('/')
+        || place.strip_prefix("s3:").is_some_and(|rest| !rest.starts_with('/') && !rest.is_empty());
+    target.require(
+        is_place,
+        "must be an absolute path, or s3:RESOURCE/FOLDER with the id of a resource of the type backend_s3",
+    );
+    target.require(!key_text.is_empty(), "needs backup.key: `flockmq backup key FILE` makes one");
+    Some(BackupTarget { place: place.to_owned(), key: key_text.to_owned() })
+}
+
 fn backup_interval(setting: &Setting) -> Duration {
     if setting.has_value("off") {
         return Duration::ZERO;

@@ -104,6 +104,18 @@ impl ApiClient {
         headers: &[(&str, &str)],
         body: Vec<u8>,
     ) -> Result<Reply, String> {
+        let (status, body) = self.send_for_bytes(method, target, headers, body).await?;
+        Ok(Reply { status, body: String::from_utf8_lossy(&body).into_owned() })
+    }
+
+    /// Like [`ApiClient::send`], for an answer that is no text. Returns its status and its first 8 MiB.
+    pub async fn send_for_bytes(
+        &self,
+        method: &str,
+        target: &str,
+        headers: &[(&str, &str)],
+        body: Vec<u8>,
+    ) -> Result<(u16, Bytes), String> {
         let head = Request::builder().method(method).uri(format!("{}{target}", self.path));
         let head = headers.iter().fold(head, |head, (name, value)| head.header(*name, *value));
         let mut request =
@@ -111,7 +123,7 @@ impl ApiClient {
         request.headers_mut().extend(self.headers.clone());
         let (status, body, _) =
             self.client.send(|| request.clone()).await.map_err(|why| format!("{} {why}", self.host))?;
-        Ok(Reply { status: status.as_u16(), body: String::from_utf8_lossy(&body).into_owned() })
+        Ok((status.as_u16(), body))
     }
 
     /// Returns the cause for an error that the server has reported: one short line without secrets.

@@ -131,7 +131,8 @@ impl ConnectionOwner {
         let mut last_cluster = None;
         loop {
             let survey = async {
-                let is_running = node.phase() == LifecyclePhase::Running && !node.is_joining();
+                let is_running =
+                    node.phase() == LifecyclePhase::Running && !node.is_joining() && !node.is_paused_after_restore();
                 let waits = is_running && needs_marker && !marker.allows(node).await;
                 self.is_candidate.store(is_running && !waits, Ordering::Relaxed);
                 (waits, poll_roles(node, name).await, node.cluster_id().await)

@@ -338,6 +338,8 @@ pub(super) struct Common {
     pub log: Option<SinkBuffersHandle>,
     /// Whether sending is paused. See [`super::Delivery::pause`].
     pub is_paused: AtomicBool,
+    /// See [`super::Delivery::hold`].
+    pub is_held: AtomicBool,
     /// Has a further reference for each [`super::HandOver`].
     pub hand_overs: Arc<()>,
     pub trace: RecordTrace,
@@ -518,7 +520,7 @@ impl SharedQueue {
     }
 
     pub fn is_paused(&self) -> bool {
-        self.common.is_paused.load(Ordering::Relaxed)
+        self.common.is_paused.load(Ordering::Relaxed) || self.common.is_held.load(Ordering::Relaxed)
     }
 
     pub fn is_closed(&self) -> bool {

@@ -50,6 +50,14 @@ struct Alarm {
 /// A placeholder for a sink that cannot be opened. It asks for retries, so that the records stay buffered.
 pub(super) struct UnavailableSink(pub String);
 
+/// Like [`open`], but a restored cluster must not meet the servers of the original one before the operator says so.
+pub(super) fn open_for_use(resource: &Resource, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
+    if environment.is_paused {
+        return Err("paused after a restore: flockmq backup resume".into());
+    }
+    open(resource, environment)
+}
+
 pub(super) fn open(resource: &Resource, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
     let kind = catalog::resource_type(&resource.type_name)?;
     (kind.open)(&resource.config.complete(kind.fields)?, environment)
@@ -63,7 +71,8 @@ impl RunningResource {
         alarms: AlarmHandle,
     ) -> RunningResource {
         let Resource { id, type_name, disabled, .. } = definition.clone();
-        let opened = if disabled { Err("the resource is disabled".into()) } else { open(&definition, environment) };
+        let opened =
+            if disabled { Err("the resource is disabled".into()) } else { open_for_use(&definition, environment) };
         let is_open = disabled || opened.is_ok();
         let health = Arc::new(Health {
             sink: opened.unwrap_or_else(|why| Arc::new(UnavailableSink(why))),

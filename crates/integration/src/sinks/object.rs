@@ -24,7 +24,7 @@ use crate::delivery::{BoxFuture, KeyOrdering, Outcome, Record, Sink, SinkLimits}
 pub use action::{DATA_TO_FILE, DATA_TO_S3};
 pub use files::BACKEND_FILE;
 use line::Line;
-pub use s3::BACKEND_S3;
+pub use s3::{BACKEND_S3, S3};
 
 /// A send attempt starts no further objects after this time, so that it reports its progress to the pipeline.
 const ATTEMPT_TIME: Duration = Duration::from_secs(1);

@@ -56,11 +56,13 @@ pub async fn losses(admin: &Admin, checked: &Report) -> Result<Losses> {
 
 pub async fn edit_settings(admin: &Admin, request: EditRequest, requester: Requester, mode: ApplyMode) -> Outcome {
     let request = request.validate()?;
-    let is_about_accounts = |key: &String| key.starts_with("management.") || key.starts_with("dashboard.");
+    let is_about_accounts = |key: &String| {
+        ["management.", "dashboard.", "backup.key", "backup.target"].iter().any(|start| key.starts_with(start))
+    };
     let quotes_accounts = |value: &String| value.contains("$(management.") || value.contains("$(dashboard.");
     let mut keys = request.set.keys().chain(&request.unset).chain(&request.remove);
     if requester.is_api_key && (keys.any(is_about_accounts) || request.set.values().any(quotes_accounts)) {
-        return Err(Fault::list_of_one("an API key cannot change `management.*` and `dashboard.*`"));
+        return Err(Fault::list_of_one("an API key cannot change `management.*`, `dashboard.*`, `backup.key` and `backup.target`"));
     }
     if !requester.owns_node {
         request.check_paths(&admin.node.settings())?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use config::Backups;
-use node::AlarmHandle;
+use node::Node;
 use platform::Clock;
 use serde_json::json;
 
@@ -16,14 +16,30 @@ const RETRY_AFTER: Duration = Duration::from_secs(300);
 
 const ALARM: &str = "backup_failed";
 
+/// The first backup of a schedule that nobody has set waits so long, as a new cluster is still being put together.
+const FIRST_AFTER: Duration = Duration::from_secs(3_600);
+
 /// Makes the scheduled backups until the future is dropped. The interval counts from the last backup, even across restarts.
-pub async fn run_backup_schedule(schedule: Option<Backups>, transfer: Transfer, alarms: AlarmHandle) {
-    let Some(Backups { interval, keep }) = schedule else { return alarms.deactivate(ALARM) };
-    let mut pause = time_until_next_backup(interval, &transfer);
+///
+/// If the schedule `is_shipped`, only the running node with the first name writes, and only within a tenth of its free disk.
+pub async fn run_backup_schedule((schedule, is_shipped): (Backups, bool), transfer: Transfer, node: &Node) {
+    let (interval, keep, alarms) = (schedule.interval, schedule.exports_kept(), node.alarms());
+    if interval.is_zero() {
+        return alarms.deactivate(ALARM);
+    }
+    let mut pause =
+        time_until_next_backup(interval, &transfer).max(if is_shipped { FIRST_AFTER } else { Duration::ZERO });
     loop {
         tokio::time::sleep(pause).await;
+        if is_shipped && node.cluster_status().await.running_nodes.iter().any(|other| **other < *node.name()) {
+            alarms.deactivate(ALARM);
+            pause = FIRST_AFTER;
+            continue;
+        }
+        let free =
+            platform::host::disk_space(&node.settings().node.data_dir).filter(|_| is_shipped).map(|(free, _)| free);
         let job = transfer.wait_for_turn("export").await;
-        pause = match run_blocking(move || job.back_up(keep).map_err(failed)).await.flatten() {
+        pause = match run_blocking(move || job.back_up(keep, free).map_err(failed)).await.flatten() {
             Ok(()) => {
                 alarms.deactivate(ALARM);
                 interval

@@ -35,12 +35,15 @@ impl Job {
         self.exports.create(&name, at, |out| self.write(out, Extent::Tenant(tenant), at, true)).map_err(failed)
     }
 
-    /// Writes a scheduled backup, and deletes all but the latest `keep` backups.
-    pub(super) fn back_up(&self, keep: usize) -> io::Result<()> {
+    /// Writes a scheduled backup, and deletes all but the latest `keep`. With the `free` bytes of the disk, they take a tenth at most.
+    pub(super) fn back_up(&self, keep: usize, free: Option<u64>) -> io::Result<()> {
         let (at, extent) = (Clock::epoch_secs(), Extent::Cluster(Accounts::Included));
-        self.exports.create(&exports::backup_name(at), at, |out| self.write(out, extent, at, true))?;
-        let backups = self.exports.backups();
-        backups.iter().rev().skip(keep).try_for_each(|old| self.exports.delete(&old.name).map(drop))
+        let used: u64 = self.exports.backups().iter().map(|backup| backup.size).sum();
+        let room = free.map_or(u64::MAX, |free| (free + used) / 10);
+        self.exports
+            .create(&exports::backup_name(at), at, |out| self.write(&mut Limited { out, room }, extent, at, true))?;
+        exports::surplus(self.exports.backups(), keep, room)
+            .try_for_each(|old| self.exports.delete(&old.name).map(drop))
     }
 
     /// Writes an export with the retained messages as an archive.
@@ -117,4 +120,23 @@ impl Job {
 fn is_exported(message: &Message) -> bool {
     let view = message.view();
     !view.topic.starts_with("$SYS/") && !view.is_expired(Clock::epoch())
+}
+
+/// A writer that fails before it takes more than its room.
+struct Limited<'a> {
+    out: &'a mut dyn Write,
+    room: u64,
+}
+
+impl Write for Limited<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let too_large =
+            || io::Error::other("it needs over a tenth of the free disk. Free the disk, or set backup.interval");
+        self.room = self.room.checked_sub(bytes.len() as u64).ok_or_else(too_large)?;
+        self.out.write_all(bytes).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
 }

@@ -136,6 +136,15 @@ impl Exports {
     }
 }
 
+/// Returns the oldest backups, without which the others are at most `keep`, and fit into `room` bytes.
+pub fn surplus(backups: Vec<Export>, keep: usize, room: u64) -> impl Iterator<Item = Export> {
+    let (mut count, mut bytes) = (0, 0);
+    backups.into_iter().rev().filter(move |backup| {
+        (count, bytes) = (count + 1, bytes + backup.size);
+        count > keep || bytes > room
+    })
+}
+
 /// Returns the file name of an archive, such as `emqx-export-2020-03-24-18-31-21.007.tar.gz`. `at` is in milliseconds.
 pub fn archive_name(at: u64) -> String {
     format!("emqx-export-{}.{:03}{}", local_time(at).replace([' ', ':'], "-"), at % 1_000, archive::ENDING)
@@ -181,6 +190,13 @@ mod tests {
             assert!(exports.find(name).is_none() && !exports.delete(name).unwrap(), "{name}");
         }
         assert!(exports.delete(&name).unwrap() && !exports.delete(&name).unwrap());
+    }
+
+    #[test]
+    fn the_oldest_backups_go_for_their_number_or_their_size() {
+        let all = || Vec::from_iter((1..=4).map(|written_at| Export { name: String::new(), size: 10, written_at }));
+        let gone = |keep, room| Vec::from_iter(surplus(all(), keep, room).map(|old| old.written_at));
+        assert_eq!([gone(4, 40), gone(3, 40), gone(4, 29)], [vec![], vec![1], vec![2, 1]]);
     }
 
     #[test]

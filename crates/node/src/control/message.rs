@@ -145,8 +145,12 @@ pub struct ClusterMetrics {
     pub uptime: Duration,
 }
 
+pub type MapReader = Box<dyn FnOnce(&dyn cluster::Records) + Send>;
+
 /// A command about the records that all nodes replicate: retained messages, users, ACL rules and bans.
 pub enum RecordCommand {
+    /// Runs a function on a replicated map.
+    Read(cluster::MapId, MapReader),
     /// Deletes retained messages in the whole cluster. Replies with the number of messages that existed.
     DeleteRetained { topics: Vec<String>, reply: Reply<u64> },
     /// Deletes some of the retained messages that have expired; `true` if there are more.

@@ -59,6 +59,12 @@ impl Control {
                 }
                 send_reply(reply, last);
             }
+            RecordCommand::Read(map, read) => {
+                if let Some(records) = self.data().records(map) {
+                    read(records);
+                }
+                self.data().release_retained_lock();
+            }
             RecordCommand::Snapshot(reply) => send_reply(reply, self.data().access.snapshot()),
             RecordCommand::WriteRetained { messages, reply } => {
                 let is_refused = |message: &Message| !self.write_retained(message);

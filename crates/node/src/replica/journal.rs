@@ -32,8 +32,9 @@ use checkpoints::CheckpointJob;
 use disk::{Disk, JOURNALS};
 pub use disk::{DiskState, restore_ballast};
 pub use layout::back_up;
-pub(super) use layout::create_backup_dir;
+pub(super) use layout::{create_backup_dir, journal_dir};
 use reader::ReadJob;
+pub(super) use stamp::mark_as_copy;
 pub use subgroups::OpenedSubgroups;
 use writer::{JournalJob, JournalWriter, WriterChannels};
 
@@ -82,6 +83,7 @@ impl Journal {
         let unreadable = |error| failure("cannot be read", error);
         conversion::convert_old_journal(data_dir)
             .map_err(|error| failure("cannot be converted to format 2, which needs room for a copy", error))?;
+        super::backup::remove_stale_links(data_dir);
         let has_undivided_ended = layout::settle(data_dir).map_err(unreadable)?;
         let (disk, journals) = (Arc::new(Disk::new(data_dir)), Default::default());
         let mut journal =

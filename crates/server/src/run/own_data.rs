@@ -4,16 +4,10 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use management::backup::restore::UNUSED;
+pub(super) use management::backup::restore::has_data as has_own_data;
+
 use crate::files::write_error;
-
-/// A marker file that exists from the creation of the store until a node runs on the store, or an import fills it.
-const UNUSED: &str = "store-unused";
-
-pub(super) fn has_own_data(data_dir: &Path) -> bool {
-    // The marker is ignored if there is a cluster state: a backup may have been restored after a failed first start.
-    let is_unused = data_dir.join(UNUSED).exists() && !data_dir.join("cluster.state").exists();
-    data_dir.join("store").exists() && !is_unused
-}
 
 /// Marks the store as unused if the directory has no data yet. Must be called before a start opens the store.
 pub(super) fn mark_unused_if_new(data_dir: &Path) -> Result<(), String> {

@@ -18,6 +18,7 @@ use node::delayed::DelayedStore;
 use node::ready::StartError;
 use node::registrations::RegistrationStore;
 use node::retained::RetainedStore;
+use node::{ACCESS, REGISTRATIONS, RETAINED};
 
 /// The kinds of records that clients cause, and no operator.
 pub(super) const CLIENT_RECORDS: &[node::RecordKind] = &[gateways::TOPIC_IDS, integration::schemas::BIRTHS];
@@ -59,6 +60,13 @@ impl Storage {
         let delayed = Arc::new(delayed);
         let access = RecordStore::open(&store, disk.disk(), clock.clone(), CLIENT_RECORDS, |stamp| stamps.push(stamp));
         let mut access = access.map_err(unreadable)?;
+        let registrations = RegistrationStore::open(&store, disk.disk(), |stamp| stamps.push(stamp));
+        let mut registrations = registrations.map_err(unreadable)?;
+        let mut locked = retained.write();
+        let maps =
+            [(ACCESS, &mut access as _), (RETAINED, &mut *locked as _), (REGISTRATIONS, &mut registrations as _)];
+        super::restore::take_over(data_dir, maps, &disk.disk(), &mut stamps).map_err(StartError)?;
+        drop(locked);
         let taken = takeover
             .map(|takeover| takeover.store(settings, &mut access, &mut *retained.write(), &delayed, &disk.disk()));
         let taken_messages = taken.transpose().map_err(StartError)?.flatten();
@@ -71,8 +79,6 @@ impl Storage {
             )
             .map_err(StartError)?,
         );
-        let registrations = RegistrationStore::open(&store, disk.disk(), |stamp| stamps.push(stamp));
-        let registrations = registrations.map_err(unreadable)?;
         // The releases 0.4 to 0.6 have marked a new installation by the record `!new`.
         if node::control::is_of_earlier_release(data_dir)
             && registrations.shared_registrations().read().find("!new").is_none()

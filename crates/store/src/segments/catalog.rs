@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
@@ -26,6 +27,8 @@ pub struct Catalog {
     /// Readers hold this lock, so that no file is removed while they use it.
     pub(super) reading: RwLock<()>,
     pub(super) copied_bytes: AtomicU64,
+    /// See [`Catalog::follow`].
+    pub(super) followers: Mutex<Vec<Weak<AtomicU64>>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,9 +43,9 @@ pub(super) struct JournalFile {
 impl Catalog {
     /// Lists the files, and removes those that a crash has left over. Nothing is created.
     pub fn open(dir: &Path) -> io::Result<Catalog> {
-        let (files, spare, links, reading, copied_bytes) = Default::default();
+        let (files, spare, links, reading, copied_bytes, followers) = Default::default();
         let (catalog, mut found) =
-            (Catalog { dir: dir.to_owned(), files, spare, links, reading, copied_bytes }, Vec::new());
+            (Catalog { dir: dir.to_owned(), files, spare, links, reading, copied_bytes, followers }, Vec::new());
         for name in file_names(dir)? {
             let (path, mut parts) = (dir.join(&name), name.split('-'));
             let (kind, bytes) = (parts.next(), fs::metadata(&path)?.len());

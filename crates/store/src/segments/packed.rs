@@ -50,6 +50,7 @@ impl Catalog {
         mut must_yield: impl FnMut() -> bool,
     ) -> io::Result<()> {
         self.recount_links();
+        let before = if packing == Packing::Cheap { self.oldest_followed(before) } else { before };
         let mut files: Vec<JournalFile> = self.files.lock().values().copied().collect();
         // Never compact the last file: at start-up it shows where the journal ends.
         files.pop();

@@ -7,6 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use connectors::http::{ApiClient, Reply, is_timeout};
 use md5::{Digest, Md5};
 use platform::task::spawn_blocking;
+use rusty_s3::actions::ListObjectsV2;
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use url::{Position, Url};
 
@@ -18,6 +19,9 @@ use crate::form::{Field, FieldKind, Params};
 
 /// The validity of a request signature. It tolerates a node clock that is behind by almost this time.
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(15 * 60);
+/// The objects of a backup are larger than those of a sink. They are read in ranges, as the length of an answer has a limit.
+const BACKUP_REQUEST_LIMIT: Duration = Duration::from_secs(60);
+const RANGE_BYTES: u64 = 8 << 20;
 
 #[rustfmt::skip]
 pub const BACKEND_S3: ResourceType = ResourceType {
@@ -46,6 +50,11 @@ pub const BACKEND_S3: ResourceType = ResourceType {
 };
 
 fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
+    let store = connect(config, environment, config.duration("request_timeout"))?;
+    Ok(Arc::new(ObjectSink { store, pool_size: config.number("pool_size") as usize }))
+}
+
+fn connect(config: &Params, environment: &Environment, limit: Duration) -> Result<S3, String> {
     let text = |name| config.text(name).trim();
     if let Some(name) = ["region", "access_key_id", "secret_access_key"].into_iter().find(|name| text(name).is_empty())
     {
@@ -53,11 +62,10 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
     }
     let (bucket, pool_size, token) = (bucket(config)?, config.number("pool_size") as usize, text("session_token"));
     let origin = &bucket.base_url()[..Position::AfterPort];
-    let api = ApiClient::new(origin, &environment.tls(config)?, pool_size, config.duration("request_timeout"))?
-        .with_masked_secret(token);
+    let api = ApiClient::new(origin, &environment.tls(config)?, pool_size, limit)?.with_masked_secret(token);
     // The library leaves out an empty token.
     let credentials = Credentials::new_with_token(text("access_key_id"), text("secret_access_key"), token);
-    Ok(Arc::new(ObjectSink { store: S3 { api, bucket, credentials }, pool_size }))
+    Ok(S3 { api, bucket, credentials })
 }
 
 pub(super) fn bucket(config: &Params) -> Result<Bucket, String> {
@@ -73,7 +81,8 @@ pub(super) fn bucket(config: &Params) -> Result<Bucket, String> {
         .map_err(|_| "url_style: bucket and url make no host name; use path".into())
 }
 
-struct S3 {
+/// A client of one bucket.
+pub struct S3 {
     api: ApiClient,
     bucket: Bucket,
     credentials: Credentials,
@@ -83,14 +92,16 @@ impl S3 {
     async fn upload(&self, object: Object) -> Result<Reply, String> {
         let (name, kind) =
             (object.name.clone(), if object.is_compressed { "application/gzip" } else { "application/x-ndjson" });
+        let body = spawn_blocking(|| object.into_bytes()).await.map_err(|_| "the node stops")?;
+        self.put_bytes(&name, kind, body).await
+    }
+
+    async fn put_bytes(&self, name: &str, kind: &str, body: Vec<u8>) -> Result<Reply, String> {
         // The signature covers the body only through the MD5 digest, which a bucket with Object Lock also requires.
-        let prepare = || {
-            let body = object.into_bytes();
-            (BASE64_STANDARD.encode(Md5::digest(&body)), body)
-        };
+        let prepare = || (BASE64_STANDARD.encode(Md5::digest(&body)), body);
         let (digest, body) = spawn_blocking(prepare).await.map_err(|_| "the node stops")?;
         let headers = [("content-md5", &*digest), ("content-type", kind)];
-        let mut request = self.bucket.put_object(Some(&self.credentials), &name);
+        let mut request = self.bucket.put_object(Some(&self.credentials), name);
         for (name, value) in headers {
             request.headers_mut().insert(name, value);
         }
@@ -100,6 +111,60 @@ impl S3 {
     /// Describes an error by its code and message only, because the rest of the error document may quote the signed request.
     fn describe_error(&self, reply: &Reply) -> String {
         self.api.describe_error(reply.status, &["Code", "Message"].map(|name| xml_element_text(reply, name)).join(" "))
+    }
+}
+
+/// The calls of a backup. Each error is a text for the operator.
+impl S3 {
+    /// `config` has the fields of [`BACKEND_S3`].
+    pub fn for_backup(config: &Params, environment: &Environment) -> Result<S3, String> {
+        let config = config.complete(BACKEND_S3.fields)?;
+        connect(&config, environment, config.duration("request_timeout").max(BACKUP_REQUEST_LIMIT))
+    }
+
+    pub async fn write(&self, name: &str, body: Vec<u8>) -> Result<(), String> {
+        let reply = self.put_bytes(name, "application/octet-stream", body).await?;
+        if reply.status == 200 && reply.body.trim().is_empty() { Ok(()) } else { Err(self.describe_error(&reply)) }
+    }
+
+    /// Reads an object of this size.
+    pub async fn read(&self, name: &str, size: u64) -> Result<Vec<u8>, String> {
+        let (url, mut all) =
+            (self.bucket.get_object(Some(&self.credentials), name).sign(SIGNATURE_LIFETIME), Vec::new());
+        while (all.len() as u64) < size {
+            let range = format!("bytes={}-{}", all.len(), size.min(all.len() as u64 + RANGE_BYTES) - 1);
+            match self.api.send_for_bytes("GET", &url[Position::BeforePath..], &[("range", &range)], Vec::new()).await?
+            {
+                (200 | 206, part) if !part.is_empty() => all.extend_from_slice(&part),
+                (status, body) => {
+                    return Err(self.describe_error(&Reply { status, body: String::from_utf8_lossy(&body).into() }));
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns the names that begin with `prefix`, each with its size.
+    pub async fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, String> {
+        let (mut all, mut request) = (Vec::new(), self.bucket.list_objects_v2(Some(&self.credentials)));
+        request.with_prefix(prefix);
+        loop {
+            let reply = self
+                .api
+                .send("GET", &request.sign(SIGNATURE_LIFETIME)[Position::BeforePath..], &[], Vec::new())
+                .await?;
+            let page = ListObjectsV2::parse_response(&reply.body).ok().filter(|_| reply.status == 200);
+            let page = page.ok_or_else(|| self.describe_error(&reply))?;
+            all.extend(page.contents.into_iter().map(|object| (object.key, object.size.unwrap_or(0))));
+            let Some(token) = page.next_continuation_token else { return Ok(all) };
+            request.with_continuation_token(token);
+        }
+    }
+
+    pub async fn delete(&self, name: &str) -> Result<(), String> {
+        let url = self.bucket.delete_object(Some(&self.credentials), name).sign(SIGNATURE_LIFETIME);
+        let reply = self.api.send("DELETE", &url[Position::BeforePath..], &[], Vec::new()).await?;
+        if matches!(reply.status, 200 | 204) { Ok(()) } else { Err(self.describe_error(&reply)) }
     }
 }
 

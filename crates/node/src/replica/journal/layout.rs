@@ -29,7 +29,7 @@ const FORMAT_DIVIDED: u8 = 3;
 /// Upper bound for the size of a checkpoint file that has only the number of the format.
 const MARKER_BYTES_MAX: u64 = 64;
 
-pub(super) fn journal_dir(data_dir: &Path, group: SessionGroup) -> PathBuf {
+pub fn journal_dir(data_dir: &Path, group: SessionGroup) -> PathBuf {
     let dir = data_dir.join(DIR);
     if group.is_subgroup() { subgroup_dir(&dir.join(GROUPS), group) } else { dir }
 }
