@@ -114,7 +114,9 @@ fn keys_reach_no_accounts_through_either_api() {
         assert_eq!(key.send_json(method, path, &json!({})).status, 403, "{request}");
     }
     let set = |name: &str, value: &str| key.put("/api/v4/settings", json!({"set": {name: value}})).expect(200);
-    for name in ["dashboard.default_user.password", "management.default_application.enable"] {
+    for name in
+        ["dashboard.default_user.password", "management.default_application.enable", "backup.key", "backup.target"]
+    {
         assert!(set(name, "on")["message"].as_str().unwrap().contains("an API key cannot change"), "{name}");
     }
     assert_eq!(set("log.level", "error")["code"], 0);

@@ -62,10 +62,10 @@ fn progress<'a>(word: &'a str, err: &'a mut dyn Write) -> impl FnMut(u64) + 'a {
 }
 
 fn create(call: &mut CommandCall<'_>) -> Outcome {
-    let (name, mut bytes) = (call.arg("File"), 0);
+    let (name, (path, _), mut bytes) = (call.take("File").unwrap_or_default(), call.request()?, 0);
     save_to(&name, |file| {
         let mut show = progress("saving", call.err);
-        call.api.get_lines("backup/archive", |_, chunk| {
+        call.api.get_lines(&path, |_, chunk| {
             bytes += chunk.len() as u64;
             show(chunk.len() as u64);
             file.write_all(chunk)

@@ -560,7 +560,7 @@ export const causes = {
     "`{name}` 位于非 JSON 文本的引号内，因此其值不会被转义",
   "the waiting records of the removed action {name} now go to this resource": "已移除动作 {name} 的等待记录现在将发往此资源",
   "the resource is disabled": "资源已停用",
-  "an API key cannot change `management.*`, `dashboard.*`, `backup.key` and `backup.target`": "API 密钥不能修改 `management.*` 和 `dashboard.*`",
+  "an API key cannot change `management.*`, `dashboard.*`, `backup.key` and `backup.target`": "API 密钥不能修改 `management.*`、`dashboard.*`、`backup.key` 和 `backup.target`",
   "{key}: a stored secret does not follow a change of the server: set it again":
     "{key}：更换服务器后不会沿用已保存的机密，请重新设置",
 

@@ -170,12 +170,14 @@ fn update_alarm(admin: &Admin) {
 }
 
 async fn write_runs(admin: &Arc<Admin>, target: &BackupTarget, kept: Duration, folder: &str) {
-    let mut pause = Duration::ZERO;
+    let (mut pause, mut logged) = (Duration::ZERO, String::new());
     loop {
         let began = Instant::now();
         let Err(why) = async { Writer::new(admin, target, kept, folder)?.write().await }.await;
-        if set_error(admin, &why) {
+        set_error(admin, &why);
+        if why != logged {
             tracing::warn!(reason = why, "the continuous backup begins anew");
+            logged = why;
         }
         pause = if began.elapsed() > 6 * RETRY_PAUSE_MAX {
             Duration::ZERO
@@ -186,11 +188,9 @@ async fn write_runs(admin: &Arc<Admin>, target: &BackupTarget, kept: Duration, f
     }
 }
 
-/// Returns true if the error is new.
-fn set_error(admin: &Admin, why: &str) -> bool {
+fn set_error(admin: &Admin, why: &str) {
     let mut standing = admin.backup.standing.lock();
-    standing.is_beginning = false;
-    standing.error.replace(why.to_owned()).is_none_or(|last| last != why)
+    (standing.is_beginning, standing.error) = (false, Some(why.to_owned()));
 }
 
 struct Writer<'a> {
@@ -272,7 +272,7 @@ impl<'a> Writer<'a> {
         let began = Instant::now();
         loop {
             match self.target.write(name, bytes.clone()).await {
-                Err(why) if began.elapsed() < WRITE_PATIENCE => _ = set_error(self.admin, &why),
+                Err(why) if began.elapsed() < WRITE_PATIENCE => set_error(self.admin, &why),
                 other => return other,
             }
             sleep(POLL).await;

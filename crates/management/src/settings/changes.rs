@@ -54,15 +54,19 @@ pub async fn losses(admin: &Admin, checked: &Report) -> Result<Losses> {
     Ok(losses)
 }
 
+/// True for a setting that changes accounts, or that sends them elsewhere in a backup.
+pub fn reaches_accounts(key: &str) -> bool {
+    ["management.", "dashboard.", "backup.key", "backup.target"].iter().any(|start| key.starts_with(start))
+}
+
 pub async fn edit_settings(admin: &Admin, request: EditRequest, requester: Requester, mode: ApplyMode) -> Outcome {
     let request = request.validate()?;
-    let is_about_accounts = |key: &String| {
-        ["management.", "dashboard.", "backup.key", "backup.target"].iter().any(|start| key.starts_with(start))
-    };
     let quotes_accounts = |value: &String| value.contains("$(management.") || value.contains("$(dashboard.");
     let mut keys = request.set.keys().chain(&request.unset).chain(&request.remove);
-    if requester.is_api_key && (keys.any(is_about_accounts) || request.set.values().any(quotes_accounts)) {
-        return Err(Fault::list_of_one("an API key cannot change `management.*`, `dashboard.*`, `backup.key` and `backup.target`"));
+    if requester.is_api_key && (keys.any(|key| reaches_accounts(key)) || request.set.values().any(quotes_accounts)) {
+        return Err(Fault::list_of_one(
+            "an API key cannot change `management.*`, `dashboard.*`, `backup.key` and `backup.target`",
+        ));
     }
     if !requester.owns_node {
         request.check_paths(&admin.node.settings())?;

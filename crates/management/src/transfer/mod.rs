@@ -84,7 +84,7 @@ impl Accounts {
     }
 
     pub fn allows_setting(self, key: &str) -> bool {
-        self == Accounts::Included || !(key.starts_with("management.") || key.starts_with("dashboard."))
+        self == Accounts::Included || !crate::settings::changes::reaches_accounts(key)
     }
 }
 
