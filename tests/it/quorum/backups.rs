@@ -17,9 +17,7 @@ fn fill(node: &Node) {
     away.subscribe("t", 1);
     away.close();
     publish(node, 1..=3);
-    let mut writer = node.client("writer");
-    writer.retain("kept", "yes");
-    writer.publish("$delayed/4000000/later", "due", 1);
+    node.client("writer").retain("kept", "yes");
     succeeds(node, &["users", "add", "pump", "secret"]);
 }
 
@@ -42,17 +40,16 @@ fn has_all(node: &Node) {
 fn a_file_of_a_running_node_restores_it_under_another_name() {
     let old = quorum(1).remove(0);
     fill(&old);
+    absent(&old, "waiter", "later", 1);
+    old.client("writer").publish("$delayed/8/later", "due", 1);
     let file = old.root.join("all.tar.zst").to_string_lossy().into_owned();
     succeeds(&old, &["backup", "create", &file]);
     assert!(succeeds(&old, &["backup", "verify", &file]).ends_with("It is whole.\n"));
     assert!(old.flockmq(&["backup", "restore", &file]).err.contains("this node has data"));
-    std::env::var_os("KEEP_BACKUP").into_iter().for_each(|to| _ = std::fs::copy(&file, to));
 
     let mut new = restored(&file);
     has_all(&new);
-    until("the delayed message is taken over", || {
-        crate::rules::data(&new, "GET delayed", Value::Null).to_string().contains("later")
-    });
+    assert!(resumed(&new, "waiter").lines_until("due").is_empty());
     new.kill();
     new.start();
     until("the pause outlasts a restart", || has_alarm(&new, "restore_paused"));

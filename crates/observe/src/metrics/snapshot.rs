@@ -299,6 +299,7 @@ impl Snapshot {
                 self.gauges.sessions_stored as f64,
                 "Sessions of an earlier release that wait to be replicated.",
             ),
+            ("sessions.log_bytes", 0.0, "Always 0: sessions have no log of their own."),
             ("alarms.active", self.cluster.alarms as f64, "Active alarms."),
             ("uptime_seconds", self.cluster.uptime.as_secs_f64(), "Time since the start of the process."),
         ] {

@@ -259,3 +259,46 @@ fn a_shared_file_counts_once_and_is_packed_when_the_other_journal_has_left_it() 
     a.catalog.compact(a.end, &live, Packing::Cheap, || false).unwrap();
     assert!(paths(&dir, "log").len() == 1 && !a.catalog.has_shared_files() && has(&dir, &live));
 }
+
+fn with_checkpoint(segments: Segments) -> Segments {
+    let mut checkpoint = NewCheckpoint::begin(&segments.catalog).unwrap();
+    checkpoint.add(b"state").unwrap();
+    checkpoint.commit(&segments.catalog).unwrap();
+    segments
+}
+
+#[test]
+fn a_frozen_journal_and_its_later_records_meet_although_the_files_are_reused() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut segments = with_checkpoint(filled(&dir.path().join("live"), 2));
+    append(&mut segments, 30);
+    let (copy, end) = (dir.path().join("copy"), segments.end);
+    let frozen = segments.catalog.freeze(&copy).unwrap();
+    let lengths = Vec::from_iter(frozen.files[1..].iter().map(|(_, length)| *length));
+    assert_eq!((frozen.end, lengths), (end, vec![SEGMENT_BYTES, SEGMENT_BYTES, RECORD_BYTES as u64]));
+
+    segments.catalog.compact(end, &[], Packing::Cheap, || false).unwrap();
+    (0..3).for_each(|_| append(&mut segments, SEGMENT_BYTES));
+    assert!(has(&copy, &[part(0, 100..200), part(1, 100..200)]));
+    let mut addresses = Vec::new();
+    segments.catalog.read_on(end, |address, _| addresses.push(address)).unwrap();
+    assert_eq!(addresses, [end]);
+    assert_eq!(segments.catalog.read_on(segments.end, |_, _| panic!()).unwrap(), segments.end);
+}
+
+#[test]
+fn a_compaction_spares_a_follower_only_while_it_lives_and_is_near_and_the_disk_has_room() {
+    for (is_kept, packing, before, is_spared) in [
+        (true, Packing::Cheap, 3 * SEGMENT_BYTES, true),
+        (false, Packing::Cheap, 3 * SEGMENT_BYTES, false),
+        (true, Packing::Tight, 3 * SEGMENT_BYTES, false),
+        (true, Packing::Cheap, 1 << 30, false),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let catalog = filled(dir.path(), 4).catalog;
+        let _follower = Some(catalog.follow(SEGMENT_BYTES)).filter(|_| is_kept);
+        catalog.compact(before, &[], packing, || false).unwrap();
+        assert!(catalog.read_on(0, |_, _| ()).is_err());
+        assert_eq!(catalog.read_on(SEGMENT_BYTES, |_, _| ()).ok(), is_spared.then_some(2 * SEGMENT_BYTES));
+    }
+}
