@@ -15,6 +15,7 @@ export const metrics = {
   "Bytes that count towards memory.limit.": "计入 memory.limit 的字节数。",
   "Limit by node.max_memory or the container; 0 without one.": "node.max_memory 或容器的限制；没有限制时为 0。",
   "Time by which the continuous backup trails, on the node that writes it.": "持续备份的滞后时间，在负责写入的节点上统计。",
+  "Always 0: sessions have no log of their own.": "始终为 0：会话没有自己的日志。",
   "Bytes from clients.": "来自客户端的字节。",
   "Bytes to clients.": "发给客户端的字节。",
   "Publications and subscriptions that the rules allow.": "规则允许的发布和订阅。",
