@@ -27,6 +27,7 @@ begin_backup() {
 			"{\"url\": \"$AWS_ENDPOINT_URL\", \"bucket\": \"iot\", \"access_key_id\": \"KEY_ID\", \"secret_access_key\": \"SECRET\"}" || fail "no resource"
 	else
 		target=$DIR/vault place=$DIR/vault
+		mkdir -p "$place"
 	fi
 	says "" flock_mq "$1" conf set backup.target "$target"
 	await_backup_of "$1" "$(now_ms)"

@@ -38,6 +38,8 @@ pub enum Cause {
     NotInvited = 15,
     /// The other node lacks the secret of this cluster, and needs an invitation here.
     PeerNotInvited = 16,
+    /// One cluster was restored from a backup of the other, or both from backups of a third.
+    RestoredCopy = 17,
 }
 
 impl Cause {
@@ -60,6 +62,7 @@ impl Cause {
             Self::NotSupported => "not_supported",
             Self::NotInvited => "not_invited",
             Self::PeerNotInvited => "peer_not_invited",
+            Self::RestoredCopy => "restored_copy",
         }
     }
 
@@ -81,6 +84,7 @@ impl Cause {
             NoCapacity,
             NotSupported,
             NotInvited,
+            RestoredCopy,
         ]
         .into_iter()
         .find(|cause| *cause as u8 == byte)

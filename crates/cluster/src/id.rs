@@ -95,6 +95,15 @@ impl ClusterRank {
 }
 
 impl ClusterId {
+    /// The beginning of the UUID, which a cluster shares with those that are restored from its backups (ADR 0194).
+    pub fn lineage(self) -> u64 {
+        self.id.prefix_u64()
+    }
+
+    pub(crate) fn set_lineage(&mut self, lineage: u64) {
+        self.id.0[..8].copy_from_slice(&lineage.to_be_bytes());
+    }
+
     /// The correction of the cluster's creation time ([`RankFactors::birth_shift`]), from its real age in milliseconds.
     pub(crate) fn creation_time_correction(self, age: u64, now_unix: u64) -> i64 {
         let shift = i128::from(now_unix) - i128::from(age) - i128::from(self.born_at);

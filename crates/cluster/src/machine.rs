@@ -86,6 +86,8 @@ pub struct Setup {
     pub autoheal: bool,
     /// Whether an automatic discovery strategy is configured. Only then may a member change its name.
     pub discovers: bool,
+    /// For a first start from a backup: the [`ClusterId::lineage`] of the cluster that has made it.
+    pub lineage: Option<u64>,
 }
 
 impl Setup {
@@ -217,6 +219,9 @@ impl Machine {
                 naming::apply_configured_name(local.at_start(now.unix), &setup, &mut rng, now)?
             }
         };
+        if let Some(lineage) = setup.lineage.filter(|_| is_new) {
+            local.cluster.set_lineage(lineage);
+        }
         for member in local.members.all() {
             clock.observe(member.stamp, now);
         }

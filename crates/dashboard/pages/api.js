@@ -156,6 +156,7 @@ function sentence(word) {
     node_down: t("No node answers there. Examine the connection to it."),
     bad_cookie: t("The cookies differ. Set the same node.cookie on both nodes."),
     not_invited: t("That cluster needs an invitation. Run `flockmq cluster invite` with the name of this node there."),
+    restored_copy: t("One of the two clusters is a restored copy of the other. Only an empty node can join."),
     already_in_cluster: t("It is a member of this cluster already."),
     name_mismatch: t("Another node answers there, or its name is taken."),
     incompatible_version: `${t("The versions of the two nodes are not compatible.")} ${t("Upgrade all nodes to 0.6 first, or stop all nodes and start them with this version.")}`,

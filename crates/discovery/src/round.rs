@@ -94,6 +94,9 @@ impl fmt::Display for CandidateOutcome {
             CandidateOutcome::JoinFailed(cause) => write!(f, "not joined: {}", cause.name()),
             CandidateOutcome::Silent(Cause::NotInvited) => f.write_str("not joined: it has not invited this node"),
             CandidateOutcome::Silent(Cause::PeerNotInvited) => f.write_str("not joined: this node has not invited it"),
+            CandidateOutcome::Silent(Cause::RestoredCopy) => {
+                f.write_str("not joined: one of the two clusters is a restored copy of the other")
+            }
             CandidateOutcome::Silent(cause) => write!(f, "not joined: no answer ({})", cause.name()),
             CandidateOutcome::NoName => f.write_str("not joined: this is no name of a node"),
         }
@@ -195,7 +198,9 @@ impl RoundResult {
         let has_company = self.has_company();
         self.outcomes.iter().all(|(_, outcome)| match outcome {
             CandidateOutcome::JoinFailed(_) => false,
-            CandidateOutcome::Silent(cause) => has_company || matches!(cause, Cause::NodeDown | Cause::PeerNotInvited),
+            CandidateOutcome::Silent(cause) => {
+                has_company || matches!(cause, Cause::NodeDown | Cause::PeerNotInvited | Cause::RestoredCopy)
+            }
             _ => true,
         })
     }

@@ -11,6 +11,9 @@ use serde_json::Value;
 
 use crate::form::{Field, FieldKind, Params};
 
+/// The state of a sink or bridge while [`Environment::is_paused`].
+pub(crate) const PAUSED: &str = "paused after a restore: flockmq backup resume";
+
 /// The fields that [`Environment::tls`] reads.
 pub const CACERTFILE: Field = Field::new(
     "cacertfile",

@@ -68,7 +68,7 @@ pub async fn keep_house(admin: &Admin) {
             } else {
                 node.alarms().deactivate(PAUSE_ALARM);
                 // Only the restored node has the file. Its alarm says no more than that the old voters are gone.
-                if std::fs::remove_file(node.settings().node.data_dir.join(restore::PAUSES_DISCOVERY)).is_ok() {
+                if std::fs::remove_file(node.settings().node.data_dir.join(restore::RESTORED_FILE)).is_ok() {
                     node.alarms().deactivate("sessions_recovered");
                 }
             }

@@ -158,6 +158,7 @@ impl Process {
             autoclean: replication.autoclean,
             autoheal: true,
             discovers: false,
+            lineage: None,
         };
         let mut io = ControlIo::new(shards, now);
         for (key, (stamp, value)) in &disk.retained {

@@ -1,7 +1,7 @@
 // The continuous backup, a whole backup, and the pause after its restore. Each step builds on the one before.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { rmSync } from "node:fs";
+import { mkdirSync, rmSync } from "node:fs";
 import { promisify } from "node:util";
 import { a, act, asViewer, b, card, cells, click, dialog, get, heading, inChinese, logIn, looksRight, open, page, row, send, shows, showsChinese, step, until } from "./browser.js";
 
@@ -11,6 +11,7 @@ const statusWith = (holds) => until(() => get("backup").then((status) => holds(s
 const hasAlarm = async (name) => JSON.stringify(await get("alarms/activated")).includes(name);
 const fact = (name) => page.locator(`dt:text-is("${name}") + dd`);
 const [vault, archive] = [`${a.root}/vault`, `${a.root}/whole.tar.zst`];
+mkdirSync(vault, { recursive: true });
 const continuous = card("Continuous backup");
 const wholeBackup = page.getByRole("link", { name: "Download a whole backup" });
 

@@ -53,6 +53,8 @@ fn a_file_of_a_running_node_restores_it_under_another_name() {
     new.kill();
     new.start();
     until("the pause outlasts a restart", || has_alarm(&new, "restore_paused"));
+    assert!(new.flockmq(&["cluster", "join", &old.name]).err.contains("restored from a backup"));
+    assert!(old.flockmq(&["cluster", "join", &new.name]).err.contains("restored from a backup"));
     succeeds(&new, &["backup", "resume"]);
     until("the pause ends", || !has_alarm(&new, "restore_paused") && !new.root.join("data/restored").exists());
 }
@@ -76,4 +78,10 @@ fn a_target_needs_a_public_key_and_a_place() {
     assert!(refusal("backup.target", "vault").contains("absolute path"));
     succeeds(&node, &["conf", "set", "backup.target", "s3:absent/plant"]);
     until("the cause is shown", || succeeds(&node, &["backup", "list"]).contains("there is no resource absent"));
+
+    let vault = node.root.join("vault");
+    succeeds(&node, &["conf", "set", "backup.target", &vault.to_string_lossy()]);
+    until("an absent directory is named", || succeeds(&node, &["backup", "list"]).contains("No such file"));
+    std::fs::create_dir(&vault).unwrap();
+    until("the backup begins", || succeeds(&node, &["backup", "list"]).contains("cluster-"));
 }

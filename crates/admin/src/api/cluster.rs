@@ -374,6 +374,9 @@ fn membership_refusal(cause: Cause, other: Option<&str>) -> Refusal {
     let message = match cause {
         Cause::BadCookie => format!("{node} has another cookie (node.cookie)"),
         Cause::NotInvited | Cause::PeerNotInvited => format!("{node} lets a new node in only by invitation"),
+        Cause::RestoredCopy => format!(
+            "{node} and this node have the same data, as one of them is restored from a backup. Only an empty node can join"
+        ),
         Cause::AlreadyInCluster => format!("{node} is already in the cluster"),
         Cause::NameMismatch => {
             format!("{node} is the name of another running node, or another node answers there")

@@ -123,7 +123,7 @@ fn table(spans: &[Span]) -> String {
         let note =
             Vec::from_iter(missing.into_iter().chain(gap.map(|gap| format!("then a gap of {gap} s")))).join(", ");
         // Both times are within the span, so that they serve for --at.
-        let (from, until) = (local_time(span.from + 999), local_time(span.until));
+        let (from, until) = (local_time(span.until.min(span.from + 999)), local_time(span.until));
         table.add(
             &json!({ "cluster": span.cluster, "from": from, "until": until, "size": size(span.bytes), "note": note }),
         );
@@ -156,12 +156,7 @@ fn unpack(call: &mut CommandCall<'_>, to: &Path) -> Result<Contents, Failure> {
 }
 
 fn summary(contents: &Contents) -> String {
-    let Contents { time, sessions, queued_messages, records, retained_messages, lacks, .. } = contents;
-    format!(
-        "The backup of {} has {sessions} sessions, streams and buffers with {queued_messages} queued items, {records} records, and \
-         {retained_messages} retained messages.\nIt lacks {lacks}.\n",
-        local_time(*time)
-    )
+    format!("The backup has the state of {}.\nIt lacks {}.\n", local_time(contents.time), contents.lacks)
 }
 
 fn verify(call: &mut CommandCall<'_>) -> Outcome {

@@ -48,6 +48,7 @@ fn price(options: &RunOptions, cluster: &mut Cluster, pairs: usize, pace: Pace) 
     };
     repeat(options, || {
         let without = cpu()?;
+        fs::create_dir(&vault)?;
         node.control(&["conf", "set", "backup.target", &vault.to_string_lossy()])?;
         retry(lag)?;
         let (with, lag) = (cpu()?, lag()?);

@@ -479,6 +479,10 @@ impl Handshake {
         if id == self.local.id {
             return Err(Cause::Myself);
         }
+        // A join would bring the sessions and jobs of the one into the other a second time.
+        if cluster != self.local.cluster && cluster.lineage() == self.local.cluster.lineage() {
+            return Err(Cause::RestoredCopy);
+        }
         let purpose = if self.dialled_name.is_some() { Some(self.purpose) } else { purpose };
         let is_starting = capabilities == 0 && self.dialled_name.is_none() && purpose == Some(ConnectionPurpose::Probe);
         self.is_peer_old = capabilities & REQUIRED_CAPABILITY == 0 && !is_starting;

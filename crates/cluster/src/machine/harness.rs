@@ -129,6 +129,7 @@ impl Harness {
             autoclean: host.autoclean,
             autoheal: host.autoheal,
             discovers: host.discovers,
+            lineage: None,
         };
         let mut node = Machine::new(setup, now, &mut host.driver).expect("starts");
         for (stamp, _) in host.driver.map.records.values() {

@@ -858,6 +858,7 @@ fn only_a_node_that_is_alone_starts_under_another_name() {
         autoclean: None,
         autoheal: true,
         discovers: false,
+        lineage: None,
     };
     let refused = Machine::new(setup("other@h", harness.node(0)), Now::default(), &mut fx).err().expect("refused");
     assert!(refused.to_string().contains("leave"), "{refused}");

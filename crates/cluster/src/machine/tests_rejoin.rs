@@ -253,6 +253,7 @@ fn without_discovery_a_renamed_member_refuses_to_start_and_explains_the_options(
         autoclean: None,
         autoheal: true,
         discovers: false,
+        lineage: None,
     };
     assert_eq!(setup.identity_before_rename(), None);
     let refused = Machine::new(setup.clone(), Now::default(), &mut Driver::default()).err().expect("refused");

@@ -22,6 +22,7 @@ use super::start_marker::StartMarker;
 use super::status::{BridgeChange, BridgeRole, BridgeState, poll_roles};
 use crate::delivery::relay::{self, Reassembly, RelayAnswer, RelayPart};
 use crate::delivery::{BoxFuture, KeyOrdering, Outcome, ProbeResult, Record, Sink, SinkLimits};
+use crate::environment::PAUSED;
 use crate::link::election::{Election, POLL_INTERVAL, Poll};
 use crate::link::subscribed::RemoteFilterFile;
 use crate::sinks::mqtt::{self, BATCH_MAX};
@@ -146,7 +147,7 @@ impl ConnectionOwner {
                 self.set_active(None).await;
             }
             self.set_active(election.decide(&self.role(), node.phase(), &poll).then_some(cluster)).await;
-            self.update_holder(&poll, waits.then_some(WAITS));
+            self.update_holder(&poll, node.is_paused_after_restore().then_some(PAUSED).or(waits.then_some(WAITS)));
             if timeout(POLL_INTERVAL, self.stop.notified()).await.is_ok() {
                 break;
             }

@@ -53,7 +53,7 @@ pub(super) struct UnavailableSink(pub String);
 /// Like [`open`], but a restored cluster must not meet the servers of the original one before the operator says so.
 pub(super) fn open_for_use(resource: &Resource, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
     if environment.is_paused {
-        return Err("paused after a restore: flockmq backup resume".into());
+        return Err(crate::environment::PAUSED.into());
     }
     open(resource, environment)
 }

@@ -69,14 +69,25 @@ impl Standing {
     fn lag_ms(&self) -> Option<u64> {
         self.safe_until.map(|until| Clock::epoch().0.saturating_sub(until))
     }
+
+    fn lags(&self) -> bool {
+        !self.is_beginning && self.lag_ms() >= Some(ALARM_LAG_MS)
+    }
 }
 
 pub async fn status(admin: &Admin) -> BackupStatus {
-    let own = (admin.node.name().to_owned(), admin.backup.standing.lock().clone());
-    let writer = [own].into_iter().chain(poll(admin).await).find(|(_, it)| it.safe_until.is_some());
-    let scope = writer.as_ref().map_or(Scope::ThisNode, |(node, _)| Scope::Node(node.clone()));
-    let spans = ask_one_within(admin, scope, LIST_LIMIT, AskSpans).await.map_err(|refusal| refusal.message).flatten();
-    let (node, standing) = writer.unzip();
+    let scope = writer(admin).await.map_or(Scope::ThisNode, |(node, _)| Scope::Node(node));
+    let lags = async {
+        sleep(ROUND).await;
+        while !writer(admin).await.is_some_and(|(_, it)| it.lags()) {
+            sleep(POLL).await;
+        }
+    };
+    let spans = tokio::select! {
+        listed = ask_one_within(admin, scope, LIST_LIMIT, AskSpans) => listed.map_err(|refusal| refusal.message).flatten(),
+        () = lags => Err("the target does not answer in time".into()),
+    };
+    let (node, standing) = writer(admin).await.unzip();
     BackupStatus {
         target: admin.node.settings().backups.continuous.as_ref().map(|it| it.place.clone()),
         is_paused: admin.node.is_paused_after_restore(),
@@ -85,6 +96,11 @@ pub async fn status(admin: &Admin) -> BackupStatus {
         error: standing.and_then(|it| it.error).or(spans.clone().err()),
         spans: spans.unwrap_or_default(),
     }
+}
+
+async fn writer(admin: &Admin) -> Option<(String, Standing)> {
+    let own = (admin.node.name().to_owned(), admin.backup.standing.lock().clone());
+    [own].into_iter().chain(poll(admin).await).find(|(_, it)| it.safe_until.is_some())
 }
 
 pub(super) async fn local_spans(admin: &Admin) -> Result<Vec<Span>> {
@@ -161,7 +177,7 @@ async fn folder(admin: &Admin) -> String {
 
 fn update_alarm(admin: &Admin) {
     let standing = admin.backup.standing.lock().clone();
-    if standing.is_beginning || standing.lag_ms() < Some(ALARM_LAG_MS) {
+    if !standing.lags() {
         return admin.node.alarms().deactivate(ALARM);
     }
     let reason = standing.error.unwrap_or_else(|| "its target is too slow, or a session group has no quorum".into());
@@ -230,6 +246,9 @@ impl<'a> Writer<'a> {
                 written = self.write_until(&mut next, is_whole) => written?,
                 failed = self.write_until(&mut run, |_| false) => failed?,
             }
+            // An idle run has written nothing for a while.
+            run.wanted_until = next.manifest.from;
+            self.write_until(&mut run, |run| run.manifest.until >= next.manifest.from).await?;
             run = next;
         }
     }

@@ -27,6 +27,8 @@ pub struct Manifest {
     pub until: u64,
     /// The number of session groups.
     pub groups: u64,
+    /// See [`cluster::ClusterId::lineage`].
+    pub lineage: u64,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -7,8 +7,8 @@ use std::path::Path;
 use age::pq::Identity;
 use broker::replica::SessionGroup;
 use futures_util::{StreamExt, stream};
-use node::RETAINED;
 use node::replica::backup::RestoredJournals;
+use platform::atomic_file::write_atomically;
 use serde::Serialize;
 
 use super::maps::Record;
@@ -17,12 +17,12 @@ use super::spans::{self, StoredObject};
 use super::target::Target;
 use super::{LACKS, Result};
 
-/// The directory in `data` with an unpacked backup. It has `replica` as `data` has it, and the file [`MAPS`].
+/// The directory in `data` with an unpacked backup. It has `replica` as `data` has it, and the files [`MAPS`] and [`RESTORED_FILE`].
 pub const STAGED: &str = "restore";
 /// Pages of records, each behind its length in four bytes.
 const MAPS: &str = "maps";
-/// The file in `data` from the first start of a restored node until the end of the pause.
-pub const PAUSES_DISCOVERY: &str = "restored";
+/// It has the lineage of the backup. From the first start until the end of the pause it is in `data`, and pauses discovery.
+pub const RESTORED_FILE: &str = "restored";
 /// A marker file that exists from the creation of the store until a node runs on the store, or an import fills it.
 pub const UNUSED: &str = "store-unused";
 /// A change of a map is in an object that is at most so much later.
@@ -30,21 +30,16 @@ const MAPS_LAG_MS: u64 = 60_000;
 const READS_AHEAD: usize = 4;
 
 /// The contents of a backup.
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Serialize)]
 pub struct Contents {
     /// Milliseconds since 1970.
     pub time: u64,
     pub session_groups: u64,
-    /// Streams, declared queues and buffers count as sessions too.
-    pub sessions: u64,
-    pub queued_messages: u64,
-    /// A changed record or retained message counts again.
-    pub records: u64,
-    pub retained_messages: u64,
     pub lacks: &'static str,
 }
 
 struct Unpacker<'a> {
+    to: &'a Path,
     journals: RestoredJournals,
     maps: BufWriter<File>,
     /// The time that is wanted; `None` for the latest one.
@@ -53,7 +48,6 @@ struct Unpacker<'a> {
     common_end: Option<u64>,
     last: Manifest,
     has_open_object: bool,
-    contents: Contents,
     /// Gets the number of further bytes that are unpacked.
     progress: &'a mut dyn FnMut(u64),
 }
@@ -139,7 +133,7 @@ fn open(stored: &StoredObject, sealed: &[u8], keys: &[Identity]) -> Result<Vec<M
     };
     object::read(&bytes[..], keep).map_err(|why| damaged(&why))?;
     match members.last() {
-        Some(Member::Manifest(it)) if Manifest { groups: 0, ..*it } == stored.manifest => Ok(members),
+        Some(Member::Manifest(it)) if Manifest { groups: 0, lineage: 0, ..*it } == stored.manifest => Ok(members),
         _ => Err("has the contents of another object".into()),
     }
 }
@@ -149,19 +143,15 @@ fn is_of_disk(error: &io::Error) -> bool {
 }
 
 impl<'a> Unpacker<'a> {
-    fn new(to: &Path, at: Option<u64>, latest: Option<u64>, progress: &'a mut dyn FnMut(u64)) -> Result<Unpacker<'a>> {
+    fn new(
+        to: &'a Path,
+        at: Option<u64>,
+        latest: Option<u64>,
+        progress: &'a mut dyn FnMut(u64),
+    ) -> Result<Unpacker<'a>> {
         let maps = BufWriter::new(File::create(to.join(MAPS)).map_err(|why| format!("{}: {why}", to.display()))?);
         let (journals, last) = (RestoredJournals::new(to), Manifest::default());
-        Ok(Unpacker {
-            journals,
-            maps,
-            at,
-            common_end: latest,
-            last,
-            has_open_object: false,
-            contents: Contents::default(),
-            progress,
-        })
+        Ok(Unpacker { to, journals, maps, at, common_end: latest, last, has_open_object: false, progress })
     }
 
     /// The time of the last entry that is restored.
@@ -194,8 +184,6 @@ impl<'a> Unpacker<'a> {
         while !page.is_empty() {
             let record = Record::take(&mut page).ok_or_else(|| io::Error::other("a record is cut off"))?;
             if record.stamp.time >> 16 <= until {
-                let Contents { records, retained_messages, .. } = &mut self.contents;
-                *if record.map == RETAINED { retained_messages } else { records } += u64::from(record.value.is_some());
                 record.encode(&mut kept);
             }
         }
@@ -208,13 +196,17 @@ impl<'a> Unpacker<'a> {
             return Err("its end is missing".into());
         }
         let time = self.at.unwrap_or(self.end().min(self.last.until));
-        let synced = self.maps.flush().and_then(|()| self.maps.get_ref().sync_all());
-        let [session_groups, sessions, queued_messages] =
-            synced.and_then(|()| self.journals.finish()).map_err(|why| why.to_string())?;
+        let finished = || {
+            self.maps.flush()?;
+            self.maps.get_ref().sync_all()?;
+            write_atomically(&self.to.join(RESTORED_FILE), self.last.lineage.to_string().as_bytes())?;
+            self.journals.finish()
+        };
+        let session_groups = finished().map_err(|why| why.to_string())?;
         if session_groups != self.last.groups {
             return Err("the journal of a session group is missing".into());
         }
-        Ok(Contents { time, session_groups, sessions, queued_messages, lacks: LACKS, ..self.contents })
+        Ok(Contents { time, session_groups, lacks: LACKS })
     }
 }
 

@@ -45,8 +45,8 @@ pub(super) struct Run {
     scan: Scan,
     round: Duration,
     round_at: Instant,
-    /// The time at which records were last read. A restore needs an object whose `until` has passed it.
-    changed_at: u64,
+    /// An object has to reach this time even if nothing changes, for instance because records were read then.
+    pub wanted_until: u64,
 }
 
 enum Scan {
@@ -103,9 +103,10 @@ impl Run {
     /// The journals are read in each `round`.
     pub async fn begin(admin: Arc<Admin>, round: Duration) -> Result<Run> {
         check(&admin).await?;
+        let lineage = admin.node.cluster_id().await.lineage();
         Ok(Run {
             admin,
-            manifest: Manifest { run: Clock::epoch().0, ..Manifest::default() },
+            manifest: Manifest { run: Clock::epoch().0, lineage, ..Manifest::default() },
             until: 0,
             bytes: [0; 2],
             feeds: Vec::new(),
@@ -113,7 +114,7 @@ impl Run {
             scan: Scan::UnderWay(Duration::ZERO),
             round,
             round_at: Instant::now(),
-            changed_at: 0,
+            wanted_until: 0,
         })
     }
 
@@ -135,7 +136,7 @@ impl Run {
             // The clock may go back, but a whole run stays whole.
             self.until = if until >= self.manifest.from { self.until.max(until) } else { self.until };
             let written = self.manifest.until;
-            let is_news = written < self.changed_at || self.until >= written + SIGN_OF_LIFE_MS;
+            let is_news = written < self.wanted_until || self.until >= written + SIGN_OF_LIFE_MS;
             if members.is_empty() && !(is_news && self.until > written) {
                 return Ok(None);
             }
@@ -164,6 +165,8 @@ impl Run {
             });
         }
         (self.manifest.from, self.manifest.groups) = (Clock::epoch().0, self.feeds.len() as u64);
+        // Operators name times in whole seconds.
+        self.wanted_until = self.manifest.from + 1_000;
         Ok(())
     }
 
@@ -211,7 +214,7 @@ impl Run {
                 }
             }
             if !bytes.is_empty() {
-                (size, self.changed_at) = (size + bytes.len(), Clock::epoch().0);
+                (size, self.wanted_until) = (size + bytes.len(), self.wanted_until.max(Clock::epoch().0));
                 members.push(Member::Records { group: feed.group, bytes });
             }
         }

@@ -32,7 +32,7 @@ pub struct Span {
 pub(super) struct StoredObject {
     pub name: String,
     pub size: u64,
-    /// The name lacks the number of groups.
+    /// The name lacks the number of groups and the lineage.
     pub manifest: Manifest,
 }
 
@@ -63,7 +63,7 @@ pub(super) fn runs(names: Vec<(String, u64)>) -> Vec<StoredRun> {
         let stored = runs.entry((cluster.to_owned(), run)).or_insert_with(new);
         match Vec::from_iter(fields.split('-').map(|field| field.parse::<u64>().ok()))[..] {
             [Some(number), Some(from), Some(until)] if rest.is_empty() => {
-                let manifest = Manifest { run, number: number as u32, from, until, groups: 0 };
+                let manifest = Manifest { run, number: number as u32, from, until, ..Manifest::default() };
                 stored.objects.push(StoredObject { name, size, manifest });
             }
             _ => stored.leftovers.push(name),
@@ -167,7 +167,7 @@ mod tests {
     fn stored(all: &[(&str, u64, &[(u32, u64)])]) -> Vec<StoredRun> {
         let names = all.iter().flat_map(|&(cluster, run, objects)| {
             objects.iter().map(move |&(number, until)| {
-                name_of(cluster, Manifest { run, number, from: run + 1, until, groups: 1 })
+                name_of(cluster, Manifest { run, number, from: run + 1, until, ..Manifest::default() })
             })
         });
         runs(names.rev().chain(["notes.txt".into(), "a/b/c".into()]).map(|name| (name, 10)).collect())

@@ -73,9 +73,12 @@ impl Target {
             Target::Bucket(s3, folder) => s3.write(&format!("{folder}{name}"), bytes).await,
             Target::Directory(dir) => {
                 on_disk(dir.join(name), move |path| {
-                    if let Some(run) = path.parent().filter(|run| !run.exists()) {
-                        fs::DirBuilder::new().recursive(true).mode(0o700).create(run)?;
-                        run.ancestors().take(2).try_for_each(platform::atomic_file::sync_parent)?;
+                    // The target itself is not made: a share that is not mounted would fill the disk of the node unnoticed.
+                    for folder in
+                        [2, 1].map(|up| path.ancestors().nth(up)).into_iter().flatten().filter(|it| !it.exists())
+                    {
+                        fs::DirBuilder::new().mode(0o700).create(folder)?;
+                        platform::atomic_file::sync_parent(folder)?;
                     }
                     platform::atomic_file::write_atomically(path, &bytes)
                 })
@@ -136,7 +139,7 @@ async fn on_disk<T: Send + 'static>(
 /// A file that vanishes meanwhile is left out, and so are deeper folders than those of a run.
 fn list_files(dir: &Path, prefix: &str, all: &mut Vec<(String, u64)>) -> io::Result<()> {
     let entries = match fs::read_dir(dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound && !prefix.is_empty() => return Ok(()),
         entries => entries?,
     };
     for entry in entries {

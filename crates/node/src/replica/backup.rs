@@ -187,24 +187,22 @@ impl RestoredJournals {
         Ok(())
     }
 
-    /// Replays each journal. Returns the number of journals, of their sessions, and of the queued messages.
-    pub fn finish(self) -> io::Result<[u64; 3]> {
-        let (count, mut sessions, mut queued) = (self.journals.len() as u64, 0, 0);
+    /// Replays each journal. Returns their number.
+    pub fn finish(self) -> io::Result<u64> {
+        let count = self.journals.len() as u64;
         for (group, RestoredJournal { dir, mut later, .. }) in self.journals {
             later.sync()?;
             let damaged = || io::Error::other(format!("the journal of session group {} is damaged", group.index()));
             if !dir.join(CHECKPOINT_FILES[0]).exists() {
                 return Err(damaged());
             }
-            let (_, mut recovery) = recover(Catalog::open(&dir)?, 1, || Err(damaged()))?;
+            let (_, recovery) = recover(Catalog::open(&dir)?, 1, || Err(damaged()))?;
             if recovery.is_damaged() {
                 return Err(damaged());
             }
-            let state = recovery.final_state();
-            (sessions, queued) = (sessions + state.len() as u64, queued + state.queued());
             mark_as_copy(&dir)?;
             dir.ancestors().take(3).try_for_each(|dir| File::open(dir)?.sync_all())?;
         }
-        Ok([count, sessions, queued])
+        Ok(count)
     }
 }

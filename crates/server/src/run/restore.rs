@@ -8,18 +8,23 @@ use cluster::maps::Origin;
 use cluster::{MapId, Records};
 use config::{Discovery, Settings};
 use management::backup::maps::Record;
-use management::backup::restore::{PAUSES_DISCOVERY, STAGED, read_staged_maps};
+use management::backup::restore::{RESTORED_FILE, STAGED, read_staged_maps};
 use node::{ACCESS, BACKUP, RESTORED};
-use platform::atomic_file::{sync_parent, write_atomically};
+use platform::atomic_file::sync_parent;
 use platform::disk::Disk;
 
 use super::{import, own_data};
 
 /// A restored node must not find the cluster that it is a copy of.
 pub(super) fn pause_discovery(settings: &mut Settings) {
-    if [STAGED, PAUSES_DISCOVERY].iter().any(|name| settings.node.data_dir.join(name).exists()) {
+    if [STAGED, RESTORED_FILE].iter().any(|name| settings.node.data_dir.join(name).exists()) {
         settings.cluster.discovery = Discovery::Manual;
     }
+}
+
+/// See [`cluster::Setup::lineage`].
+pub(super) fn lineage(data_dir: &Path) -> Option<u64> {
+    fs::read_to_string(data_dir.join(RESTORED_FILE)).ok()?.parse().ok()
 }
 
 /// Does nothing unless a backup waits. Adds the stamps of its records to `stamps`.
@@ -51,9 +56,8 @@ pub(super) fn take_over(
     let moved = || {
         store(vec![Record { map: ACCESS, stamp, key: &key, value: Some(b"1") }])?;
         read_staged_maps(&staged, store)?;
-        write_atomically(&data_dir.join(PAUSES_DISCOVERY), b"")?;
         own_data::mark_as_used(data_dir).map_err(io::Error::other)?;
-        for name in ["replica.stamp", "replica"].into_iter().filter(|name| staged.join(name).exists()) {
+        for name in [RESTORED_FILE, "replica.stamp", "replica"].into_iter().filter(|name| staged.join(name).exists()) {
             fs::rename(staged.join(name), data_dir.join(name))?;
         }
         let done = staged.with_extension("new");

@@ -40,5 +40,6 @@ pub(super) fn cluster_setup(settings: &Settings, name: NodeName, saved: &SavedSt
         autoclean: settings.cluster.autoclean,
         autoheal: settings.cluster.autoheal,
         discovers: settings.cluster.discovery.is_automatic(),
+        lineage: super::restore::lineage(&settings.node.data_dir),
     }
 }

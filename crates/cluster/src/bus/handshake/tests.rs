@@ -64,6 +64,17 @@ fn a_wrong_cookie_is_reported_on_both_sides() {
 }
 
 #[test]
+fn a_cluster_and_its_restored_copy_refuse_each_other() {
+    let (original, mut copy) = (local("a@h", 1, &["s"]), local("b@h", 2, &["s"]));
+    copy.cluster.set_lineage(original.cluster.lineage());
+    let refused = [(); 2].map(|()| HandshakeProgress::Close(Cause::RestoredCopy)).into();
+    assert_eq!(run(original.clone(), copy.clone(), "b@h", 100), refused);
+    assert_eq!(run(copy.clone(), original, "a@h", 100), refused);
+    let member = HandshakeIdentity { cluster: copy.cluster, ..local("c@h", 3, &["s"]) };
+    assert!(matches!(run(member, copy, "b@h", 100).0, HandshakeProgress::Done { .. }));
+}
+
+#[test]
 fn nodes_before_0_6_are_refused_in_both_directions() {
     for capabilities in [0, 0b11, 0b111, 0b1_1111] {
         let (old, new) = (HandshakeIdentity { capabilities, ..local("a@h", 1, &["s"]) }, local("b@h", 2, &["s"]));
