@@ -66,11 +66,6 @@ impl JournalTap {
         Ok(JournalTap { catalog, links, files: frozen.files, offset: 0, next, unsent: Vec::new(), last_entry })
     }
 
-    /// The bytes of files that are left.
-    pub fn file_bytes_left(&self) -> u64 {
-        self.files.iter().map(|(_, bytes)| bytes).sum::<u64>() - self.offset
-    }
-
     /// Returns the next part of a file with its name and offset; `None` after the last one.
     pub fn read_file(&mut self, bytes_max: usize) -> io::Result<Option<(String, u64, Vec<u8>)>> {
         let Some((name, length)) = self.files.last().cloned() else { return Ok(None) };
