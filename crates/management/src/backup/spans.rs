@@ -163,8 +163,10 @@ pub(super) fn obsolete(runs: &[StoredRun], oldest: u64, current: u64) -> impl It
 mod tests {
     use super::*;
 
-    /// Each run is its cluster, its beginning, and the number and `until` of each object.
-    fn stored(all: &[(&str, u64, &[(u32, u64)])]) -> Vec<StoredRun> {
+    /// The cluster of a run, its beginning, and the number and `until` of each object.
+    type Listed<'a> = (&'a str, u64, &'a [(u32, u64)]);
+
+    fn stored(all: &[Listed<'_>]) -> Vec<StoredRun> {
         let names = all.iter().flat_map(|&(cluster, run, objects)| {
             objects.iter().map(move |&(number, until)| {
                 name_of(cluster, Manifest { run, number, from: run + 1, until, ..Manifest::default() })
