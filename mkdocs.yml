@@ -89,7 +89,9 @@ nav:
       - guide/web-hooks.md
       - guide/delivery.md
       - guide/buffers.md
+      - guide/replays.md
       - guide/bridges.md
+      - guide/sites.md
       - guide/sources.md
       - guide/cluster-links.md
       - guide/hook-servers.md
@@ -119,6 +121,8 @@ nav:
       - guide/apply.md
       - guide/dashboard.md
       - guide/http-api.md
+      - guide/requests.md
+      - guide/devices.md
       - guide/monitoring.md
       - guide/backup.md
       - guide/settings.md

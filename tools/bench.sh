@@ -25,7 +25,7 @@ esac
 if [[ ${ONLY:-} == entries ]]; then
 	exec unshare --map-root-user --net sh -c 'ip link set lo up && exec tools/bench_entries.py "$@"' sh "$ours" "$@"
 fi
-only=${ONLY:-compare,shipped,rules,sinks,gateways,tenants,views,streams,backups}
+only=${ONLY:-compare,shipped,rules,sinks,gateways,tenants,views,streams,backups,last-seen}
 [[ -z ${PARTS:-} ]] || only=$only/${PARTS//,/,$only/}
 [[ $only != operations && $only != *operations/upgrade* ]] || AGAINST=${AGAINST:-$(tools/released.sh --optimised)}
 peers=(--peer mosquitto --peer relay ${AGAINST:+--peer "earlier=$AGAINST"} ${EMQX44:+--peer "emqx44=$EMQX44"})

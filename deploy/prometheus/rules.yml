@@ -222,6 +222,15 @@ groups:
           summary: "The tenant {{ $labels.tenant }} is at {{ $labels.limit }}"
           action: "`emqx_ctl tenants usage` has its load, and `tenants update` raises the limit."
 
+      # An example for `broker.last_seen`, with a tenant for each site. The empty tenant has all other devices.
+      - alert: EmqxSiteSilent
+        expr: max by (job, tenant) (emqx_devices_online) == 0 and max by (job, tenant) (emqx_devices_offline) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "No device of the tenant '{{ $labels.tenant }}' is connected"
+          action: "`flockmq devices list` shows since when, and why each has left."
+
       - alert: EmqxAlarm
         expr: emqx_alarms_active > 0
         for: 1m

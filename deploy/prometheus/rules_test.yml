@@ -182,3 +182,18 @@ tests:
             exp_annotations:
               summary: A shared_group is 12m 0s behind its messages
               action: "Sort the clients by their queues, or run `emqx_ctl durable status`. `emqx_ctl queues show` lists the messages."
+
+  - interval: 1m
+    input_series:
+      - {series: 'emqx_devices_online{job="emqx",instance="a",tenant="hall-7"}', values: 3 0x12}
+      - {series: 'emqx_devices_offline{job="emqx",instance="a",tenant="hall-7"}', values: 0 3x12}
+      - {series: 'emqx_devices_online{job="emqx",instance="a",tenant="hall-8"}', values: 1x13}
+      - {series: 'emqx_devices_offline{job="emqx",instance="a",tenant="hall-8"}', values: 2x13}
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: EmqxSiteSilent
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: emqx, tenant: hall-7}
+            exp_annotations:
+              summary: No device of the tenant 'hall-7' is connected
+              action: "`flockmq devices list` shows since when, and why each has left."

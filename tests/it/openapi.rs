@@ -84,6 +84,9 @@ GET /ready
 GET /metrics
 GET /api/v4
 GET openapi.json
+GET devices
+GET devices?never=true
+GET devices/c1
 GET brokers
 GET brokers/SELF
 GET nodes
@@ -357,12 +360,15 @@ PUT queues/q {"max_deliveries":1}
 POST payload_schemas {"name":"p","files":{"p.proto":"message P {}"}}
 PUT payload_schemas/p {"topic":"job"}
 POST mqtt/publish {"topic":"job","payload":"x","qos":1}
+POST rules/r/replay {"stream":"s"}
 "#;
 
 const DECLARED: &str = "
 GET streams
 GET streams/s
 GET streams/s/messages
+GET rules/r/replay
+DELETE rules/r/replay
 GET queues
 GET queues/q
 GET queues/q/dead_letters
@@ -399,6 +405,7 @@ fn every_path_answers_as_the_document_says() {
     let (mut node, mut other) = (Node::new(), Node::new());
     std::fs::write(node.root.join("data/loaded_modules"), MODULES).unwrap();
     node.set("module.slow_subs.threshold", "1ms");
+    node.set("broker.last_seen", "1d");
     let bridge = format!("bridge.mqtt.b.address = {}\nbridge.mqtt.b.start_type = manual", other.mqtt());
     crate::plugins::configure(&node, "emqx_bridge_mqtt", &bridge);
     // Their listeners raise alarms.
@@ -488,6 +495,8 @@ fn every_path_answers_as_the_document_says() {
     let types = &document["paths"]["/api/v4/data/file/{file}"]["get"]["responses"]["200"]["content"];
     let refusal = ask("GET /api/v4/data/file/none.json", "").json();
     faults.extend(fault(&document, &types["application/json"]["schema"], &refusal));
+    // It needs a device that answers. `requests.rs` tests it.
+    called.insert("POST /api/v4/mqtt/request".to_owned());
     // It needs traffic, and its answer is any object. `rules/administration.rs` tests it.
     called.insert("POST /api/v4/rule_sample".to_owned());
     let operations = |(path, methods): (&String, &Value)| {

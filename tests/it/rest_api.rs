@@ -102,7 +102,7 @@ fn invalid_requests_are_refused_with_a_code_and_a_message() {
         &node,
         1,
         r"
-        banned add host c => Error: host is none of clientid, username, peerhost, peerhost_net, clientid_re, username_re
+        banned add host c => Error: host is none of clientid, username, peerhost, peerhost_net, clientid_re, username_re, certificate
         banned del clientid d => Not Found.
         users update jim x => Error: noexisted
         users del jim => Not Found.

@@ -69,6 +69,7 @@ impl Service {
         let admin = Arc::new(Admin {
             node: node.clone(),
             publisher: node.publisher(),
+            requests: Default::default(),
             metrics,
             rules: RuleStore::new(node.clone(), integration.engine.clone()),
             integration,
@@ -111,9 +112,11 @@ impl Service {
                 node.notify_on_events(|event| matches!(event, NodeEvent::LeftCluster)),
             )),
             boxed_local(follow_first_password(admin.clone())),
+            boxed_local(listen_for_answers(admin.clone())),
             boxed_local(admin.rules.clone().run_apply_loop()),
             boxed_local(management::rule_engine::rollout::admit_clients_after_joins(admin.clone())),
             boxed_local(management::rule_engine::backlog::end_empty_buffers(admin.clone())),
+            boxed_local(management::rule_engine::replay::run(admin.clone())),
             boxed_local(management::rule_engine::rules_file::run(admin.clone())),
             boxed_local(management::cluster_files::run(admin.clone())),
             boxed_local(management::access::people::end_outdated_sessions(admin.clone())),
@@ -279,6 +282,10 @@ fn register_query_responder(admin: &Arc<Admin>) {
             }
         });
     });
+}
+
+async fn listen_for_answers(admin: Arc<Admin>) {
+    admin.requests.run(&admin.node).await;
 }
 
 async fn follow_first_password(admin: Arc<Admin>) {

@@ -56,6 +56,20 @@ impl Sources {
         self.lists.read().ban_of(Some(client.client_id), client.username, client.peer.ip(), now_secs).is_some()
     }
 
+    /// Returns whether a client takes the id of a site without its login. A message names only the id of its publisher (ADR 0196).
+    pub fn poses_as_site(&self, client: &model::info::ClientIdentity<'_>, grant: Option<&Grant>) -> bool {
+        let id = mqtt::tenant::device_name(client.client_id);
+        let is_own_name =
+            || client.username == Some(id) && !grant.is_some_and(|it| it.has_unproved_username || it.is_anonymous);
+        self.sites.has(id) && !grant.is_some_and(|it| it.has_proved_client_id) && !is_own_name()
+    }
+
+    /// Returns whether the certificate of a client is banned now.
+    pub fn is_revoked(&self, client: &crate::back_end::ClientProfile) -> bool {
+        let is_banned = |key| self.lists.read().is_key_banned(client.tenant.as_deref(), key, Clock::epoch_secs());
+        client.key_hash.as_deref().is_some_and(is_banned)
+    }
+
     /// Allows a client that an authentication method has accepted.
     fn allow_verified(&self, mut grant: Option<Arc<Grant>>, request: &LoginRequest<'_>) -> Decision {
         if request.gateway.is_some_and(|kind| !kind.properties().has_shared_login)

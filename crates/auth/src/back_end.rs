@@ -54,6 +54,8 @@ pub struct ClientProfile {
     pub is_verified: bool,
     /// The client's certificate in base64.
     pub cert_pem: Option<String>,
+    /// The hash of the public key in that certificate, for bans.
+    pub key_hash: Option<Arc<str>>,
     /// Name of the zone.
     pub zone: String,
     pub placeholders: PlaceholderRules,
@@ -79,6 +81,7 @@ impl ClientProfile {
             mountpoint: None,
             is_verified: false,
             cert_pem: None,
+            key_hash: None,
             zone: String::new(),
             placeholders: PlaceholderRules::default(),
             attributes: Attributes::default(),

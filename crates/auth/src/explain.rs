@@ -115,6 +115,7 @@ pub(crate) fn describe_ban(kind: Kind, ban: &Ban) -> String {
         Kind::ClientId | Kind::ClientIdRe => "client id",
         Kind::Username | Kind::UsernameRe => "user name",
         Kind::PeerHost | Kind::PeerHostNet | Kind::All => "address",
+        Kind::Certificate => "certificate",
     };
     let reason = if ban.reason.is_empty() { String::new() } else { format!(": {}", ban.reason) };
     format!("Its {of} is banned by {}{reason}.", ban.by)

@@ -48,7 +48,8 @@ pub use explain::{DecisionSource, DecisionStep, ExplainedLogin};
 pub use hook::{AccessHook, HookAnswer, HookRequest, Permission};
 pub use lists::{
     AclEntry, AclList, AclRule, Action, Ban, BanTarget, FileError, Kind, LATCH, Latch, Latches, ListChange, Lists,
-    StoredUser, TENANT, Tenant, TenantLimits, TenantRecord, TenantState, User, ban_file, is_valid_name, user_file,
+    OldPassword, StoredUser, TENANT, Tenant, TenantLimits, TenantRecord, TenantState, User, ban_file, is_valid_name,
+    user_file,
 };
 pub use membership::Membership;
 pub use method::{Denial, LoginRequest, TenantFault};

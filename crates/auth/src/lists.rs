@@ -42,7 +42,7 @@ pub use table::FileError;
 pub use tenant_records::TenantRecord;
 use tenants::Tenants;
 pub use tenants::{TENANT, Tenant, TenantLimits, TenantState};
-pub use users::{StoredUser, User};
+pub use users::{OldPassword, StoredUser, User};
 use users::{USER, Users};
 
 /// Operation that an ACL entry allows or denies.
@@ -388,7 +388,7 @@ impl Lists {
                 let is_new = self.bans.set(kind, name, decode_json_value(value));
                 is_new.then(|| ListChange::Banned(kind, (*name).to_owned()))
             }
-            _ if kind.is_pattern() => None,
+            _ if kind.is_only_for_bans() => None,
             (TENANT, []) if kind == Kind::All && mqtt::tenant::is_valid_name(name) => {
                 self.set_tenant(name, decode_json_value(value));
                 Some(ListChange::Tenant)

@@ -95,6 +95,7 @@ impl<'a> LoginRequest<'a> {
             mountpoint: mount.filter(|mount| !mount.is_empty()),
             is_verified: false,
             cert_pem: self.cert_pem.map(str::to_owned),
+            key_hash: None,
             zone: zone.to_owned(),
             placeholders,
             attributes: attributes.clone(),

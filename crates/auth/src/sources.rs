@@ -52,6 +52,7 @@ pub struct Sources {
     pub(crate) auth_gateways: Vec<String>,
     /// The setting `tenants.attribute`.
     pub(crate) tenant_attribute: Option<String>,
+    pub(crate) sites: config::Sites,
     /// True if a login by a back end, a token or a certificate must name a tenant or the platform.
     pub(crate) is_tenant_required: bool,
     pub(crate) methods: Vec<LoginSource>,
@@ -146,6 +147,7 @@ impl Sources {
             acl_order: settings.back_ends.acl_order.clone(),
             auth_gateways: settings.access.auth_gateways.clone(),
             tenant_attribute: settings.access.tenant_attribute.clone(),
+            sites: settings.broker.sites.clone(),
             is_tenant_required: settings
                 .access
                 .is_tenant_required

@@ -168,8 +168,9 @@ impl VerifiedPasswords {
         }
     }
 
+    /// A password with an empty record has only the cache.
     fn is_shared(&self, record: &[u8]) -> bool {
-        self.has_login_key == Ok(true) && record.len() <= RECORD_KEY_BYTES_MAX
+        self.has_login_key == Ok(true) && (1..=RECORD_KEY_BYTES_MAX).contains(&record.len())
     }
 
     fn digest(&self, hash: &str, password: &[u8]) -> StoredDigest {

@@ -1,6 +1,7 @@
 //! All loads. Each module has the rows of one page in `docs/dev/benchmarks/`, which describes the method.
 
 mod backups;
+mod devices;
 mod durable;
 mod gateways;
 mod logins;
@@ -28,6 +29,7 @@ const PAGES: &[&[Load]] = &[
     streams::ROWS,
     routes::ROWS,
     backups::ROWS,
+    devices::ROWS,
     operations::ROWS,
 ];
 

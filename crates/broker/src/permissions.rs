@@ -185,6 +185,8 @@ impl Permissions {
     ) -> String {
         if client.is_barred_from_unmounted(asked.1) {
             return "Only a platform client may use the topics of tenants.".into();
+        } else if asked.0.is_publish() && client.is_barred_from_publishing(asked.1) {
+            return "Only the nodes publish the records of devices.".into();
         } else if !client.zone.enable_acl {
             return "its zone has no access control".into();
         }
@@ -295,7 +297,8 @@ impl Permissions {
         now: Now,
         stats: &mut Stats,
     ) -> Option<Verdict> {
-        if client.is_barred_from(will.message.view().topic) {
+        let target = will.message.view().topic;
+        if client.is_barred_from(target) || model::device_records::is_record_topic(target) {
             return Some(Verdict::Deny);
         }
         let mut result = Some(Verdict::Allow);

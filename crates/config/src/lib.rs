@@ -72,7 +72,7 @@ pub use settings::back_ends::sql::SqlBackEnd;
 pub use settings::back_ends::table::{BACK_ENDS, BackEndSettings};
 pub use settings::back_ends::{BackEndSource, BackEnds, UnchangedDefaultSetting};
 pub use settings::bridge::{Bridge, BridgeTopic, TlsOptions};
-pub use settings::broker::{Broker, SessionOwner, SharedStrategy};
+pub use settings::broker::{Broker, SessionOwner, SharedStrategy, Sites};
 pub use settings::cluster::{
     AddressType, ClientTls, Cluster, Discovery, DnsDiscovery, DnsRecords, EtcdDiscovery, EtcdVersion, K8sDiscovery,
     McastDiscovery, ProtoDist, StaticDiscovery,

@@ -10,6 +10,7 @@ import { Backups } from "./views/backups.js";
 import { Clients } from "./views/clients.js";
 import { Cluster } from "./views/cluster.js";
 import { Counters } from "./views/counters.js";
+import { Devices } from "./views/devices.js";
 import { Draining } from "./views/draining.js";
 import { Gateways } from "./views/gateways.js";
 import { Listeners } from "./views/listeners.js";
@@ -49,6 +50,7 @@ const GROUPS = [
     title: () => t("Messaging"),
     views: [
       { path: "clients", title: () => t("Clients"), page: Clients, audience: "all" },
+      { path: "devices", title: () => t("Devices"), page: Devices, audience: "all" },
       { path: "topics", title: () => t("Topics"), page: Topics, audience: "all" },
       { path: "streams", title: () => t("Streams and queues"), page: Streams, audience: "all" },
       { path: "rules", title: () => t("Rules"), page: Rules },

@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use config::Settings;
 use futures_util::future::join_all;
+use mqtt::topic::ParsedFilter;
 use node::{LifecyclePhase, Node, NodeEvent};
 use tokio::sync::{Mutex, Notify};
 
@@ -66,7 +67,7 @@ impl Bridges {
     pub fn validate_settings(settings: &Settings) -> impl Iterator<Item = Result<BridgeSetup, String>> {
         let all = settings.bridges.iter().filter(|_| settings.modules.plugins.is_on(PLUGIN));
         all.map(|bridge| {
-            BridgeSetup::new(bridge, &settings.node.name).map_err(|why| format!("bridge.mqtt.{}: {why}", bridge.name))
+            BridgeSetup::new(bridge, settings).map_err(|why| format!("bridge.mqtt.{}: {why}", bridge.name))
         })
     }
 
@@ -139,6 +140,13 @@ impl Bridges {
 
     fn is_loaded(&self) -> bool {
         self.services.node.settings().modules.plugins.is_on(PLUGIN)
+    }
+
+    /// True if a bridge takes the messages of this topic. Most bridges hear them without a subscription.
+    pub async fn forwards(&self, topic: &str) -> bool {
+        let takes =
+            |text: &String| ParsedFilter::parse(text, None).is_some_and(|it| mqtt::topic::matches(it.filter(), topic));
+        self.list().await.iter().any(|it| it.status != BridgeState::Stopped && it.forwards.iter().any(takes))
     }
 
     pub async fn list(&self) -> Vec<BridgeStatus> {

@@ -82,9 +82,25 @@ pub struct ResultOrigin<'a> {
     pub message: Option<MessageRef<'a>>,
     /// The id of the record that is being encoded.
     pub record_id: RecordId,
+    /// For a message that may come again: the id from which those of its records are derived (ADR 0196).
+    pub seed: Option<RecordId>,
 }
 
 impl ResultOrigin<'_> {
+    /// The origin of one of the results of a rule.
+    #[inline]
+    pub(crate) fn of_result(mut self, rule_id: &str, number: u32) -> Self {
+        if let Some(seed) = &mut self.seed {
+            *seed = seed.derive(rule_id.as_bytes()).derive(&number.to_be_bytes());
+        }
+        self
+    }
+
+    #[inline]
+    pub(crate) fn new_record_id(&self, action_id: &str, now: mqtt::Epoch) -> RecordId {
+        self.seed.map_or_else(|| RecordId::next(now), |seed| seed.derive(action_id.as_bytes()))
+    }
+
     /// The tenant of the message, or else of the client.
     pub fn tenant(&self) -> Option<&str> {
         self.message.as_ref().and_then(|it| mqtt::tenant::of(it.topic)).or_else(|| mqtt::tenant::of(self.client_id))

@@ -1,6 +1,7 @@
 //! Data that leaves the broker: rules, web hooks, bridges and hook servers (ADR 0038).
 
 mod not_utf8;
+pub mod origin;
 pub mod record_id;
 pub mod rewriting;
 

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use mqtt::Epoch;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// A record id: the creation time in seconds (4 bytes), and a per-thread counter with a random start (8 bytes), big endian.
 /// So ids are roughly ordered by time, which suits a database index, and are valid ObjectIds of MongoDB.
@@ -19,6 +20,26 @@ impl RecordId {
         bytes[..4].copy_from_slice(&((now.0 / 1_000) as u32).to_be_bytes());
         bytes[4..].copy_from_slice(&COUNTER.replace(COUNTER.get().wrapping_add(1)).to_be_bytes());
         RecordId(bytes)
+    }
+
+    /// Returns the id of a message of a stream, whose position is its time in microseconds.
+    pub fn of_position(stream: &str, position: u64) -> RecordId {
+        RecordId::of_number(u128::from(position / 1_000_000) << 64 | u128::from(position)).derive(stream.as_bytes())
+    }
+
+    pub fn parse(text: &str) -> Option<RecordId> {
+        u128::from_str_radix(text, 16).ok().map(RecordId::of_number)
+    }
+
+    fn of_number(number: u128) -> RecordId {
+        RecordId(std::array::from_fn(|at| number.to_be_bytes()[4 + at]))
+    }
+
+    /// Returns another id of the same time, which is always the same for this id and this part.
+    pub fn derive(mut self, part: &[u8]) -> RecordId {
+        let hash = xxh3_64_with_seed(part, xxh3_64(&self.0));
+        self.0[4..].copy_from_slice(&hash.to_be_bytes());
+        self
     }
 }
 

@@ -24,6 +24,7 @@ pub mod query;
 pub mod queue_view;
 pub mod refusal;
 mod requester;
+pub mod requests;
 pub mod rule_engine;
 pub mod schemas;
 pub mod settings;

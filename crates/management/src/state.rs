@@ -29,6 +29,7 @@ use crate::watches::Watches;
 pub struct Admin {
     pub node: Arc<Node>,
     pub publisher: node::Publisher,
+    pub requests: crate::requests::Requests,
     pub metrics: Arc<Metrics>,
     pub integration: Arc<integration::Integration>,
     pub gateways: Arc<gateways::Gateways>,

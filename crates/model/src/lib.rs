@@ -7,6 +7,7 @@ pub mod access;
 pub mod assignment;
 pub mod collections;
 pub mod delayed;
+pub mod device_records;
 pub mod drops;
 pub mod ending;
 pub mod endpoint;

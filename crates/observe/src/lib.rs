@@ -1,6 +1,7 @@
 //! Features that watch a node: metrics, `$SYS`, traces and alarms.
 
 pub mod alarms;
+pub mod devices;
 pub mod message_trace;
 pub mod metrics;
 pub mod opentelemetry;

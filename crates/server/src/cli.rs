@@ -66,6 +66,9 @@ fn execute(node: RunNodeFn, commit: &str) -> Outcome {
 
 /// Runs a command of `emqx`.
 fn run_node_command(install: &Installation, node: RunNodeFn, commit: &str, words: &[String]) -> Outcome {
+    if is_revocation(words) {
+        return run_ctl(install, words);
+    }
     let mut words = words.iter().map(String::as_str);
     let Some(command) = words.next() else {
         let _ = write!(io::stdout(), "{}", texts::usage());
@@ -102,12 +105,18 @@ fn print_help_if_requested(command: &str, rest: &[String]) -> Option<Outcome> {
     })
 }
 
+/// Unlike the other commands of `cert`, this one asks the cluster.
+fn is_revocation(words: &[String]) -> bool {
+    words.iter().take(2).eq(["cert", "revoke"])
+}
+
 fn cert(install: &Installation, words: &[String]) -> Result<String, String> {
     match Vec::from_iter(words.iter().map(String::as_str))[..] {
         ["issue", ..] => init::secure::clients::issue(&words[1..]),
         ["renew-test"] => test_certificates::renew(&install.load_settings()?, None),
         ["renew-test", "--rsa"] => test_certificates::renew(&install.load_settings()?, Some(KeyKind::Rsa)),
-        _ => Err("emqx cert has the commands issue and renew-test. `emqx cert --help` lists their options.".to_owned()),
+        _ => Err("emqx cert has the commands issue, revoke and renew-test. `emqx cert --help` lists their options."
+            .to_owned()),
     }
 }
 

@@ -148,6 +148,7 @@ impl RunningNode {
         background.extend([
             spawn_local(observe::alarms::watch(node.clone(), store, disk.disk())),
             spawn_local(observe::sys::start(&node, metrics.clone())),
+            spawn_local(observe::devices::start(&node, &metrics)),
             spawn_local(integration::control_topics::refuse_commands(node.clone())),
             spawn_local(streaming::start(node.clone(), &metrics)),
             spawn_local(observe::push_gateway::run(node.clone(), metrics.clone())),

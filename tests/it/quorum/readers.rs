@@ -198,7 +198,9 @@ fn a_subscription_that_misses_its_queue_or_stream_is_logged_with_the_right_form(
         assert_eq!(client.subscribe_code(filter, 1, vec![]), code, "{filter}");
         until(filter, || node.console().lines().any(|line| line.contains(filter) && line.contains(advice)));
     }
-    device(node, "exact").subscribe("$share/print/jobs/#", 1).subscribe("$share/audit/jobs/#", 1).ping();
+    // The end of its connection would be logged.
+    let mut exact = device(node, "exact");
+    exact.subscribe("$share/print/jobs/#", 1).subscribe("$share/audit/jobs/#", 1).ping();
     assert!(!node.console().contains("exact"));
 }
 

@@ -46,7 +46,10 @@ pub(crate) struct ChangeMade;
 /// True if the request changes something. Publish requests are not audited, because programs send many of them.
 pub(crate) fn is_audited_change(method: &Method, path: &str) -> bool {
     let changes = [Method::POST, Method::PUT, Method::DELETE, Method::PATCH].contains(method);
-    changes && !["/api/v4/mqtt/publish", "/api/v5/publish"].iter().any(|start| path.starts_with(start))
+    changes
+        && !["/api/v4/mqtt/publish", "/api/v4/mqtt/request", "/api/v5/publish"]
+            .iter()
+            .any(|start| path.starts_with(start))
 }
 
 /// True if the request changes something, or reads the messages of a queue.

@@ -12,14 +12,14 @@ use crate::rest::{Answer, Code, Done, Endpoint, Listing, Refusal, Request, Resul
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/banned" [Tenants] list, "Lists the bans." -> Listing<Banned>;
-    POST "/api/v4/banned" [Tenants] ban, "Bans a client id, user name, address, network or regular expression, and ends its sessions. Fields: as (clientid, username, peerhost, peerhost_net, clientid_re, username_re), who, until, by, reason." (Banned) -> Banned;
+    POST "/api/v4/banned" [Tenants] ban, "Bans a client id, user name, address, network or regular expression, and ends its sessions. Fields: as (clientid, username, peerhost, peerhost_net, clientid_re, username_re, certificate), who, until, by, reason." (Banned) -> Banned;
     DELETE "/api/v4/banned/{as}/{who}" [Tenants] unban, "Removes a ban." -> Done;
 };
 
 /// `GET /banned`. Instants are seconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Banned {
-    /// `clientid`, `username`, `peerhost`, `peerhost_net`, `clientid_re` or `username_re`.
+    /// `clientid`, `username`, `peerhost`, `peerhost_net`, `clientid_re`, `username_re` or `certificate`.
     #[serde(rename = "as")]
     pub kind: String,
     pub who: String,

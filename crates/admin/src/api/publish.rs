@@ -32,7 +32,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 
 /// The fields of a request, with the types and defaults of 4.4.
 #[derive(Deserialize, JsonSchema)]
-struct PublishJson {
+pub(super) struct PublishJson {
     /// One name, or several separated by commas.
     #[schemars(with = "Option<String>")]
     topic: Option<Value>,
@@ -93,10 +93,23 @@ fn bad_params() -> Refusal {
 
 impl PublishJson {
     /// Returns a message for each valid topic. As in 4.4, invalid topics are skipped.
-    fn into_messages(self) -> Result<Vec<Message>> {
-        let Value::String(topics) = self.topic.or(self.topics).unwrap_or("".into()) else {
+    fn into_messages(mut self) -> Result<Vec<Message>> {
+        let Value::String(topics) = self.topic.take().or(self.topics.take()).unwrap_or("".into()) else {
             return Err(bad_params());
         };
+        let valid = topics.split(',').filter(|name| name.len() <= TEXT_BYTES_MAX && topic::valid_name(name, None));
+        let messages = self.into_messages_to(valid)?;
+        if topic::has_discouraged_characters(&topics) {
+            return Err(Refusal::bad_topic("a topic has a control character"));
+        }
+        if messages.is_empty() {
+            return Err(Refusal::bad_topic("there is no valid topic name"));
+        }
+        Ok(messages)
+    }
+
+    /// Returns a message for each of these topics, which have to be valid.
+    pub(super) fn into_messages_to<'a>(self, topics: impl IntoIterator<Item = &'a str>) -> Result<Vec<Message>> {
         let publisher = match self.clientid {
             Value::Null => String::new(),
             Value::String(id) if id.len() <= TEXT_BYTES_MAX => id,
@@ -124,15 +137,7 @@ impl PublishJson {
             expiry,
             publisher: publisher.as_bytes(),
         };
-        if topic::has_discouraged_characters(&topics) {
-            return Err(Refusal::bad_topic("a topic has a control character"));
-        }
-        let valid = topics.split(',').filter(|name| name.len() <= TEXT_BYTES_MAX && topic::valid_name(name, None));
-        let messages: Vec<Message> = valid.map(|topic| message(topic).to_message()).collect();
-        if messages.is_empty() {
-            return Err(Refusal::bad_topic("there is no valid topic name"));
-        }
-        Ok(messages)
+        Ok(topics.into_iter().map(|topic| message(topic).to_message()).collect())
     }
 }
 
@@ -262,6 +267,9 @@ pub async fn publish_all(admin: &Admin, namespace: &Namespace, messages: Vec<Mes
     if node.phase() == node::LifecyclePhase::Starting || node.is_joining() {
         let text = "the node has not joined its cluster yet, and has published nothing; use another node";
         return Err(Refusal::new(Code::Unknown, "not_joined", text));
+    }
+    if messages.iter().any(|it| broker::device_records::is_record_topic(it.view().topic)) {
+        return Err(Refusal::bad_topic("only the nodes publish the records of devices"));
     }
     if let Some(tenant) = namespace.tenant() {
         // The deletion of the tenant may have begun while the body was read.

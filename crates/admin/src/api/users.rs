@@ -1,6 +1,7 @@
 //! Passwords of users and client ids.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use auth::passwords::LegacyHash;
 use auth::{Kind, User};
@@ -18,12 +19,12 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/auth_clientid" [Tenants] list(Kind::ClientId), "Lists the client ids that have a password. Filters: clientid, _like_clientid, group." -> Listing<UserJson> where ["clientid", "_like_clientid", "group"];
     GET "/api/v4/auth_clientid/{name}" [Tenants] one(Kind::ClientId), "Returns one client id that has a password." -> ObjectOrEmpty<UserJson> where ["group"];
     POST "/api/v4/auth_clientid" [Tenants] add(Kind::ClientId), "Adds a password for a client id. Fields: clientid, password, or password_hash as exported by EMQ X 4.4, is_superuser, tenant, is_platform; or a list of them." (OneOrMore<NewUser>) -> OptionalData<BTreeMap<String, String>> where ["group"];
-    PUT "/api/v4/auth_clientid/{name}" [Tenants] update(Kind::ClientId), "Changes the password of a client id. Fields: password, is_superuser." (SecretJson) -> Done where ["group"];
+    PUT "/api/v4/auth_clientid/{name}" [Tenants] update(Kind::ClientId), "Changes the password of a client id. Fields: password, keep_old, is_superuser." (SecretJson) -> Done where ["group"];
     DELETE "/api/v4/auth_clientid/{name}" [Tenants] delete(Kind::ClientId), "Removes the password of a client id." -> Done where ["group"];
     GET "/api/v4/auth_username" [Tenants] list(Kind::Username), "Lists the users. Filters: username, _like_username, group." -> Listing<UserJson> where ["username", "_like_username", "group"];
     GET "/api/v4/auth_username/{name}" [Tenants] one(Kind::Username), "Returns one user." -> ObjectOrEmpty<UserJson> where ["group"];
     POST "/api/v4/auth_username" [Tenants] add(Kind::Username), "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4, is_superuser, tenant, is_platform; or a list of them." (OneOrMore<NewUser>) -> OptionalData<BTreeMap<String, String>> where ["group"];
-    PUT "/api/v4/auth_username/{name}" [Tenants] update(Kind::Username), "Changes the password of a user. Fields: password, is_superuser." (SecretJson) -> Done where ["group"];
+    PUT "/api/v4/auth_username/{name}" [Tenants] update(Kind::Username), "Changes the password of a user. Fields: password, keep_old, is_superuser." (SecretJson) -> Done where ["group"];
     DELETE "/api/v4/auth_username/{name}" [Tenants] delete(Kind::Username), "Removes a user." -> Done where ["group"];
 };
 
@@ -49,14 +50,28 @@ pub struct UserJson {
     /// Only listed if it is true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_platform: bool,
+    /// The end of an old password that still counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_password_ends_at: Option<u64>,
 }
 
 impl UserJson {
     fn new(kind: Kind, name: &str, user: User) -> UserJson {
+        let old_password_ends_at = user.valid_old_password().map(|old| old.until);
         let User { created_at, is_superuser, client_id: bound_clientid, tenant, is_platform, .. } = user;
         let [username, clientid] = [Kind::Username, Kind::ClientId].map(|of| (kind == of).then(|| name.to_owned()));
         let created_at_ms = created_at;
-        UserJson { username, clientid, created_at_ms, created_at, is_superuser, bound_clientid, tenant, is_platform }
+        UserJson {
+            username,
+            clientid,
+            created_at_ms,
+            created_at,
+            is_superuser,
+            bound_clientid,
+            tenant,
+            is_platform,
+            old_password_ends_at,
+        }
     }
 }
 
@@ -83,6 +98,8 @@ struct SecretJson {
     /// The password comes from a random generator. With at least 32 bytes it then gets no slow hash.
     #[serde(default)]
     password_is_random: bool,
+    /// The time for which the present password counts beside the new one: seconds, or a text such as `7d`.
+    keep_old: Option<Value>,
     /// Base64 of the bytes that 4.4 stores.
     password_hash: Option<String>,
     /// The ACL does not apply to a superuser. A change of this alone needs no password, and a new password keeps it.
@@ -115,7 +132,13 @@ impl SecretJson {
             _ => return Err(Refusal::new(Code::Unnumbered, "password", "a password that is not empty is needed")),
         };
         let scram = self.scram.then_some(true);
-        Ok(UserChange { name, secret, scram, is_superuser, tenant, is_platform, bound_clientid: None })
+        let read_time = |time: Value| match time.as_u64() {
+            Some(seconds) => Ok(Duration::from_secs(seconds)),
+            None => config::human::age(time.as_str().unwrap_or_default())
+                .map_err(|why| Refusal::bad_parameter(format!("keep_old: {why}"))),
+        };
+        let keep_old = self.keep_old.map(read_time).transpose()?;
+        Ok(UserChange { name, secret, keep_old, scram, is_superuser, tenant, is_platform, bound_clientid: None })
     }
 }
 

@@ -11,7 +11,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command("banned list", "List the banned").list("banned").columns("as who by at until reason"),
     command(
         "banned add <As> <Who> [Duration]",
-        "Ban a clientid, username, peerhost, peerhost_net, clientid_re or username_re; seconds, an age such as 7d, or the end may follow",
+        "Ban a clientid, username, peerhost, peerhost_net, clientid_re, username_re or certificate; seconds, an age such as 7d, or the end may follow",
     )
     .options(&[argument("Duration").field("until").read(end_of_ban)])
     .post("banned")

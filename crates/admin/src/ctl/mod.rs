@@ -21,6 +21,7 @@ pub(crate) mod command;
 pub(crate) mod conf;
 pub(crate) mod data;
 mod declared;
+mod devices;
 mod draining;
 mod durable;
 pub(crate) mod failure;
@@ -38,6 +39,7 @@ mod parser;
 mod proto_files;
 mod queues;
 mod remote;
+mod replays;
 mod retained;
 mod rules;
 mod schemas;
@@ -85,6 +87,7 @@ static TOPICS: &[&[Command]] = &[
     draining::COMMANDS,
     security::COMMANDS,
     bans::COMMANDS,
+    devices::COMMANDS,
     users::COMMANDS,
     acl::COMMANDS,
     accounts::COMMANDS,
@@ -96,6 +99,7 @@ static TOPICS: &[&[Command]] = &[
     hook_servers::COMMANDS,
     measured::COMMANDS,
     rules::COMMANDS,
+    replays::COMMANDS,
     listeners::COMMANDS,
     vm::COMMANDS,
     alarms::COMMANDS,

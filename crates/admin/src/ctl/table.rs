@@ -150,7 +150,8 @@ fn text(name: &str, values: &[&Value]) -> Option<String> {
     if let Some(sum) = values.iter().map(|it| it.as_u64()).sum::<Option<u64>>().filter(|_| values.len() > 1) {
         return Some(sum.to_string());
     }
-    let is_time = ["at", "until", "expired", "time", "complete_since"].contains(&name) || name.ends_with("_at");
+    let is_time =
+        ["at", "until", "expired", "time", "since", "complete_since"].contains(&name) || name.ends_with("_at");
     let one = |value: &Value| match value {
         Value::Null => None,
         Value::Bool(is_true) => Some(if *is_true { "yes" } else { "no" }.to_owned()),

@@ -27,6 +27,8 @@ const GROUP: Parameter = option("group", "GROUP", "among the users of a zone's u
 const PLATFORM: Parameter =
     flag("platform", "the client may use the topics of all tenants").field("is_platform").excludes("tenant");
 const NEW_PASSWORD: Parameter = argument("NewPassword").field("password");
+const KEEP_OLD: Parameter = option("keep-old", "TIME", "the old password counts too for this time, such as 7d")
+    .read(|text| Ok(super::parameter::seconds(text)?.into()));
 const SUPERUSER: &str = r#"{"is_superuser":true}"#;
 const NO_SUPERUSER: &str = r#"{"is_superuser":false}"#;
 
@@ -40,8 +42,12 @@ pub(super) const COMMANDS: &[Command] = &[
     .options(&[GROUP, PLATFORM])
     .post(USERNAMES)
     .run(generate),
-    update("users update <Username> <NewPassword>", "Update username auth rule").options(&[NEW_PASSWORD, GROUP]),
-    update("users update <Username> --generate", "").options(&[GROUP]).run(generate),
+    update("users update <Username> <NewPassword>", "Update username auth rule").options(&[
+        NEW_PASSWORD,
+        KEEP_OLD,
+        GROUP,
+    ]),
+    update("users update <Username> --generate", "").options(&[KEEP_OLD, GROUP]).run(generate),
     delete("users del <Username>", "Delete username auth rule").options(&[GROUP]),
     update("users scram <Username> <NewPassword>", "Change a password, and allow authentication by SCRAM")
         .fields(r#"{"scram":true}"#),
@@ -73,8 +79,10 @@ pub(super) const COMMANDS: &[Command] = &[
     list("clientid list", "List clientid auth rules").list(CLIENT_IDS),
     change("clientid add <ClientId> <Password>", "Add clientid auth rule").options(&[PLATFORM]).post(CLIENT_IDS),
     change("clientid add <ClientId> --generate", "").options(&[PLATFORM]).post(CLIENT_IDS).run(generate),
-    update("clientid update <ClientId> <NewPassword>", "Update clientid auth rule").put(ONE_CLIENT_ID),
-    update("clientid update <ClientId> --generate", "").put(ONE_CLIENT_ID).run(generate),
+    update("clientid update <ClientId> <NewPassword>", "Update clientid auth rule")
+        .options(&[NEW_PASSWORD, KEEP_OLD])
+        .put(ONE_CLIENT_ID),
+    update("clientid update <ClientId> --generate", "").options(&[KEEP_OLD]).put(ONE_CLIENT_ID).run(generate),
     change("clientid delete <ClientId>", "Delete clientid auth rule").delete(ONE_CLIENT_ID),
     change("clientid del <ClientId>", "").delete(ONE_CLIENT_ID),
     change("clientid superuser <ClientId> on", "Let a client id do everything, whatever the ACL says")
@@ -90,7 +98,7 @@ const ONE_CLIENT_ID: &str = "auth_clientid/{ClientId}";
 const fn list(words: &'static str, description: &'static str) -> Command {
     command(words, description)
         .list(USERNAMES)
-        .columns("username clientid tenant is_superuser is_platform created_at")
+        .columns("username clientid tenant is_superuser is_platform created_at old_password_ends_at")
         .lines(|user| {
             escape_control_characters(user["username"].as_str().or(user["clientid"].as_str()).unwrap_or("")) + "\n"
         })

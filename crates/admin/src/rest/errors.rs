@@ -76,7 +76,7 @@ pub fn http_error(status: StatusCode, code: Code, error: &str, message: &str) ->
     refusal_response(status, &Refusal::new(code, error, message))
 }
 
-fn refusal_response(status: StatusCode, refusal: &Refusal) -> Response {
+pub fn refusal_response(status: StatusCode, refusal: &Refusal) -> Response {
     let json = RefusalJson {
         code: match refusal.code {
             Code::Unnumbered | Code::Word => Code::Unknown as u16,

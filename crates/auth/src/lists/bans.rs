@@ -1,4 +1,4 @@
-//! Bans of names and addresses, of networks, and of the names that match a regular expression.
+//! Bans of names and addresses, of networks, of the keys of certificates, and of the names that match a regular expression.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -46,6 +46,7 @@ impl Ban {
         let canonical = match kind {
             Kind::PeerHost => who.parse::<IpAddr>().ok().map(|ip| ip.to_canonical().to_string()),
             Kind::PeerHostNet => Network::parse(who).map(|network| network.to_string()),
+            Kind::Certificate => Some(who.to_ascii_lowercase()),
             _ => None,
         };
         tenant::stored_name(owner, canonical.as_deref().unwrap_or(who)).into_owned()
@@ -60,6 +61,8 @@ pub enum BanTarget {
     Network(Network),
     ClientIdPattern(Pattern),
     UsernamePattern(Pattern),
+    /// The hash of a public key.
+    Certificate(String),
     /// The clients of a tenant that match by the names of their devices.
     InTenant(String, Box<BanTarget>),
 }
@@ -70,8 +73,11 @@ impl BanTarget {
     /// # Errors
     /// A text for the operator.
     pub fn parse_kind(word: &str) -> Result<Kind, String> {
-        let unknown =
-            || format!("{word} is none of clientid, username, peerhost, peerhost_net, clientid_re, username_re");
+        let unknown = || {
+            format!(
+                "{word} is none of clientid, username, peerhost, peerhost_net, clientid_re, username_re, certificate"
+            )
+        };
         Kind::parse(word).filter(|kind| *kind != Kind::All).ok_or_else(unknown)
     }
 
@@ -98,6 +104,12 @@ impl BanTarget {
                 .ok_or_else(|| format!("{who} is no network such as 192.0.2.0/24")),
             Kind::ClientIdRe => Pattern::new(who).map(BanTarget::ClientIdPattern),
             Kind::UsernameRe => Pattern::new(who).map(BanTarget::UsernamePattern),
+            Kind::Certificate if who.len() == 64 && who.bytes().all(|it| it.is_ascii_hexdigit()) => {
+                Ok(BanTarget::Certificate(who.to_ascii_lowercase()))
+            }
+            Kind::Certificate => Err(format!(
+                "{who} is not the SHA-256 of a public key in 64 hexadecimal digits. `flockmq cert revoke FILE` finds that"
+            )),
         }
     }
 
@@ -112,6 +124,16 @@ impl BanTarget {
                 tenant::strip(owner, client_id).is_some_and(|id| target.matches(id, username, peer))
             }
             BanTarget::UsernamePattern(pattern) => username.is_some_and(|name| pattern.is_match(name)),
+            BanTarget::Certificate(_) => false,
+        }
+    }
+
+    /// True if the ban is for a connection of that tenant whose certificate has this key. It is for no session.
+    pub fn matches_key(&self, tenant: Option<&str>, key_hash: &str) -> bool {
+        match self {
+            BanTarget::Certificate(banned) => banned == key_hash,
+            BanTarget::InTenant(owner, target) => tenant == Some(owner) && target.matches_key(None, key_hash),
+            _ => false,
         }
     }
 }
@@ -288,6 +310,12 @@ impl Lists {
     pub fn is_client_id_banned(&self, client_id: &str, now: u64) -> bool {
         self.bans.len() > 0
             && self.bans.of_names(tenant::of(client_id), Some(tenant::device_name(client_id)), None, now).is_some()
+    }
+
+    /// True if the platform or that tenant has banned the key of a certificate at `now` (seconds since 1970).
+    pub fn is_key_banned(&self, owner: Option<&str>, key_hash: &str, now: u64) -> bool {
+        let has_ban = |owner| self.bans.active(Kind::Certificate, &tenant::stored_name(owner, key_hash), now).is_some();
+        has_ban(None) || has_ban(owner)
     }
 
     /// Returns the bans that are in force at `now` (seconds since 1970).

@@ -21,6 +21,8 @@ pub enum Kind {
     /// A regular expression for user names.
     #[serde(rename = "username_re")]
     UsernameRe,
+    /// The SHA-256 of the public key in a certificate.
+    Certificate,
 }
 
 impl Kind {
@@ -34,18 +36,27 @@ impl Kind {
             Kind::PeerHostNet => "peerhost_net",
             Kind::ClientIdRe => "clientid_re",
             Kind::UsernameRe => "username_re",
+            Kind::Certificate => "certificate",
         }
     }
 
     /// Parses the name of a kind, as [`Kind::as_str`] returns it.
     pub fn parse(word: &str) -> Option<Kind> {
         let names = [Kind::ClientId, Kind::Username, Kind::PeerHost, Kind::All];
-        names.into_iter().chain([Kind::PeerHostNet, Kind::ClientIdRe, Kind::UsernameRe]).find(|k| k.as_str() == word)
+        names
+            .into_iter()
+            .chain([Kind::PeerHostNet, Kind::ClientIdRe, Kind::UsernameRe, Kind::Certificate])
+            .find(|k| k.as_str() == word)
     }
 
-    /// True if a name of this kind stands for many names. EMQ X 4.4 has no such kinds.
+    /// True if a name of this kind stands for many names.
     pub fn is_pattern(self) -> bool {
         matches!(self, Kind::PeerHostNet | Kind::ClientIdRe | Kind::UsernameRe)
+    }
+
+    /// EMQ X 4.4 has no such kinds.
+    pub fn is_only_for_bans(self) -> bool {
+        self.is_pattern() || self == Kind::Certificate
     }
 }
 

@@ -38,12 +38,36 @@ pub struct User {
     /// True if the user's clients may use the topics of all tenants. It has no effect for the user of a tenant.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_platform: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_password: Option<OldPassword>,
+}
+
+/// The password before the last change, while it counts beside the new one.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OldPassword {
+    pub hash: String,
+    /// Milliseconds since 1970.
+    pub until: u64,
 }
 
 impl User {
     /// Returns an ordinary user.
     pub fn new(hash: String, created_at: u64) -> User {
-        User { hash, scram: None, created_at, is_superuser: false, client_id: None, tenant: None, is_platform: false }
+        User {
+            hash,
+            scram: None,
+            created_at,
+            is_superuser: false,
+            client_id: None,
+            tenant: None,
+            is_platform: false,
+            old_password: None,
+        }
+    }
+
+    /// Returns the old password unless its time is over.
+    pub fn valid_old_password(&self) -> Option<&OldPassword> {
+        self.old_password.as_ref().filter(|old| platform::Clock::epoch().0 < old.until)
     }
 
     pub(crate) fn membership(&self) -> Membership {

@@ -68,45 +68,50 @@ impl BuiltInUsers {
 impl Method for BuiltInUsers {
     fn check(&self, request: &LoginRequest<'_>, zone: &config::Zone) -> CheckOutcome {
         let (group, lists) = (self.group_for(zone), self.lists.read());
-        let (mut users, has_other_name) = self.users_of(&lists, group, request);
+        let (users, has_other_name) = self.users_of(&lists, group, request);
         if users.iter().all(Option::is_none) {
             return CheckOutcome::Done(Answer::Unknown);
         }
         let allow = |kind, user: &User| allow(kind, user, has_other_name);
         let Some(password) = request.password else { return CheckOutcome::Done(WRONG_PASSWORD) };
-        let is_for_client = |user: &User| is_for_client(user, request);
+        // Another client id fails like a wrong password, in the same time.
+        let hashes = users.iter().flatten().flat_map(|found @ (.., user)| {
+            let old = user.valid_old_password().map(|old| (found, &old.hash, true));
+            [(found, &user.hash, false)].into_iter().chain(old)
+        });
+        let usable = || hashes.clone().filter(|((.., user), ..)| is_for_client(user, request));
         // A digest costs less than a hand-over to a worker, and the workers' queue would refuse a part of a large fleet.
-        for found in &mut users {
-            if let Some((kind, _, user)) = found.take_if(|(.., user)| is_for_client(user) && is_fast(&user.hash))
-                && verify(&user.hash, password)
-            {
-                return CheckOutcome::Done(allow(kind, &user));
-            }
+        if let Some(((kind, _, user), ..)) = usable().find(|(_, hash, _)| is_fast(hash) && verify(hash, password)) {
+            return CheckOutcome::Done(allow(*kind, user));
         }
-        if self.only.is_some() && users.iter().all(Option::is_none) {
+        if self.only.is_some()
+            && hashes.clone().all(|((.., user), hash, _)| is_for_client(user, request) && is_fast(hash))
+        {
             return CheckOutcome::Done(WRONG_PASSWORD);
         }
         let (address, mut undecided, mut delayed) = (request.peer.ip(), Vec::new(), None);
-        // Another client id fails like a wrong password, in the same time.
-        for (kind, name, user) in users.into_iter().flatten().filter(|(.., user)| is_for_client(user)) {
-            let record = User::digest_key(group, kind, name);
-            match self.verified.look_up(&lists, &record, &user.hash, password) {
+        for (&(kind, name, ref user), hash, is_old) in usable().filter(|(_, hash, _)| !is_fast(hash)) {
+            let mut key = User::digest_key(group, kind, name);
+            // The cluster keeps one digest for each user, which is that of its new password.
+            let record = if is_old { Vec::new() } else { key.clone() };
+            key.extend(is_old.then_some(0));
+            match self.verified.look_up(&lists, &record, hash, password) {
                 Some(true) if delayed.is_some() => {}
-                Some(true) if self.verified.may_be_guess(address, &record) => delayed = Some(allow(kind, &user)),
-                Some(true) => return CheckOutcome::Done(allow(kind, &user)),
-                Some(false) => self.verified.record_failure(address, &record),
-                None => undecided.push((record, user.hash.clone(), allow(kind, &user))),
+                Some(true) if self.verified.may_be_guess(address, &key) => delayed = Some(allow(kind, user)),
+                Some(true) => return CheckOutcome::Done(allow(kind, user)),
+                Some(false) => self.verified.record_failure(address, &key),
+                None => undecided.push((key, record, hash.clone(), allow(kind, user))),
             }
         }
         let mut comparison = match undecided.last() {
-            Some((record, ..)) => Comparison::with_hash(record),
+            Some((key, ..)) => Comparison::with_hash(key),
             None => Comparison::without_hash(request),
         };
         comparison.is_right = delayed.is_some();
         let (verified, password) =
             (self.verified.clone(), if comparison.needs_hash { password.to_vec() } else { Vec::new() });
         let work: CheckWork = Box::new(move |callback| {
-            let matching = undecided.iter().find(|(record, hash, _)| verified.verify(record, hash, &password));
+            let matching = undecided.iter().find(|(_, record, hash, _)| verified.verify(record, hash, &password));
             callback(delayed.or(matching.map(|(.., answer)| answer.clone())).unwrap_or(WRONG_PASSWORD));
         });
         CheckOutcome::Slow(work, comparison)

@@ -35,6 +35,16 @@ const NATS: &[&str] = &["NATS"];
 const EARLIER: &[&str] = &["Earlier"];
 
 const GOALS: &[(&str, Figure, Bound)] = &[
+    ("backup-single", Own("cpu_growth"), AtMost(1.15)),
+    ("backup-stream", Own("cpu_growth"), AtMost(1.15)),
+    ("backup-create", Own("p99_growth"), AtMost(2.0)),
+    ("backup-restore", Own("seconds"), AtMost(60.0)),
+    ("requests-full", Own("per_s"), AtLeast(5_000.0)),
+    ("requests-paced", Own("p99_ms"), AtMost(10.0)),
+    ("record-cpu", Own("cpu_growth"), AtMost(1.15)),
+    ("record-fleet", Own("record_bytes"), AtMost(250.0)),
+    ("record-fleet", Own("list_s"), AtMost(1.0)),
+    ("rule-replay", Own("per_cpu_s"), AtLeast(100_000.0)),
     ("pairs-256k", Lead(SPEED, BOTH), AtLeast(1.2)),
     ("pairs-4k", Lead(SPEED, BOTH), AtLeast(1.4)),
     ("fan-64k", Lead(SPEED, BOTH), AtLeast(1.9)),

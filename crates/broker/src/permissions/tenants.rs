@@ -1,7 +1,9 @@
-//! Keeps clients without a tenant away from the topics of tenants (ADR 0133). No ACL rule or superuser overrides these checks.
+//! Keeps clients without a tenant away from the topics of tenants (ADR 0133), and all publishers away from the records of
+//! devices (ADR 0196). No ACL rule or superuser overrides these checks.
 //!
-//! A client of a tenant needs none, as its mountpoint begins with the prefix of that tenant.
+//! A client of a tenant reaches no other one, as its mountpoint begins with the prefix of that tenant.
 
+use model::device_records::is_record_topic;
 use mqtt::{Message, tenant};
 
 use crate::clients::client::Client;
@@ -20,6 +22,25 @@ impl Client {
             "" => self.is_barred_from(name),
             mount => mount.starts_with('$') && self.is_barred_from_joined(mount, name),
         }
+    }
+
+    /// Like [`Client::is_barred_from_unmounted`], for the topic of a message.
+    #[inline(always)]
+    pub(crate) fn is_barred_from_publishing(&self, name: &str) -> bool {
+        match self.mountpoint() {
+            "" => name.starts_with('$') && self.is_barred_from_joined_topic("", name),
+            mount => mount.starts_with('$') && self.is_barred_from_joined_topic(mount, name),
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn is_barred_from_joined_topic(&self, mount: &str, name: &str) -> bool {
+        let is_record = match tenant::device_name(mount) {
+            "" => name.starts_with('$') && is_record_topic(name),
+            own => own.starts_with('$') && is_record_topic(&[own, name].concat()),
+        };
+        is_record || self.is_barred_from_joined(mount, name)
     }
 
     #[inline(always)]

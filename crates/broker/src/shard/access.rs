@@ -76,7 +76,7 @@ impl AclCheck<'_> {
     /// Checks whether a client may publish to a topic.
     #[inline(always)]
     pub(super) fn may_publish(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
-        if self.clients[slot].is_barred_from_unmounted(topic) {
+        if self.clients[slot].is_barred_from_publishing(topic) {
             return Verdict::Deny;
         }
         if self.settings.is_delayed(topic) {

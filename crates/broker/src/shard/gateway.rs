@@ -109,6 +109,7 @@ impl AclCheck<'_> {
         let is_checked = is_checked_for_gateway(&self.clients[slot], operation);
         if (!is_checked || self.authorize(slot, operation, topic, now, fx) == Verdict::Allow)
             && !self.clients[slot].is_barred_from_unmounted(topic)
+            && !(operation.is_publish() && self.clients[slot].is_barred_from_publishing(topic))
             && (operation.is_publish() || !self.denies_gateway_read(slot, topic, operation.qos(), fx))
         {
             return Reason::Success;

@@ -86,6 +86,8 @@ settings! {
         syncs_retained: bool = flag, ["bridge.mqtt.$name.sync_retained": Flag = "off"];
         /// `off` clears the retain flag of all outgoing messages, for a broker without retained messages.
         forwards_retain_flag: bool = flag, ["bridge.mqtt.$name.forward_retain_flag": Flag = "on"];
+        /// Adds the publisher and the time to each outgoing message, for a FlockMQ that has this bridge in `mqtt.sites`. It needs MQTT 5.0.
+        forwards_origin: bool = flag, ["bridge.mqtt.$name.forward_origin": Flag = "off"];
         /// Largest packet that the bridge sends. A larger message becomes a dead letter.
         packet_bytes_max: Option<u64> = nonzero(bytes), ["bridge.mqtt.$name.max_packet_size": ByteSize];
         /// Topic of a retained message with the state of the connection: `1` or `0`.

@@ -20,6 +20,11 @@ settings! {
         /// monitoring tools read them; 0 is off.
         sys_summary_interval: Duration = |it| if it.has_value("0s") { Duration::ZERO } else { duration(it) },
             ["broker.sys_summary_interval": DurationOr["0s"] = "0s"];
+        /// Keeps a record of each client id under `$SYS/devices/`, for this time after it has left, such as `30d`.
+        last_seen: Option<Duration> = |it| (!it.has_value("off")).then(|| duration(it)), ["broker.last_seen": DurationOr["off"] = "off"];
+        /// The user names of the bridges whose word on the publisher and time of a message counts, separated by commas. `hall-*` stands
+        /// for all names with that beginning. Such a bridge has its user name as its client id, and no other login may take that id.
+        sites: Sites = |it| Sites(list(it).into()), ["mqtt.sites": Text @ Restart];
         /// Answers each message to `$CONTROL/…` with an error for `mosquitto_ctrl`, and delivers it to nobody. Without this line it is
         /// on if `acl_file` is the `imported_acl.conf` of an import.
         refuses_control_topics: bool = read_control_refusal, ["broker.refuse_control_topics": Flag];
@@ -81,6 +86,21 @@ fn read_control_refusal(setting: &Setting) -> bool {
     match setting.text() {
         Some(_) => flag(setting),
         None => setting.reader.values.text("acl_file").is_some_and(|path| path.ends_with("/imported_acl.conf")),
+    }
+}
+
+/// The value of `mqtt.sites`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Sites(std::sync::Arc<[String]>);
+
+impl Sites {
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn has(&self, name: &str) -> bool {
+        self.0.iter().any(|it| it.strip_suffix('*').map_or(it == name, |start| name.starts_with(start)))
     }
 }
 

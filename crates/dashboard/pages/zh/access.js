@@ -30,6 +30,7 @@ export const access = {
   network: "网段",
   "client ids that match": "客户端 ID 匹配",
   "user names that match": "用户名匹配",
+  "key of a certificate": "证书的密钥",
   "Name, address, network or pattern": "名称、地址、网段或表达式",
   "A network looks like 10.1.0.0/16. A pattern is a regular expression such as ^test-. Without ^ and $ it matches any part of a name.":
     "网段形如 10.1.0.0/16。表达式是正则表达式，例如 ^test-。不带 ^ 和 $ 时，它会匹配名称的任意部分。",

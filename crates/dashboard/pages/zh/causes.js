@@ -732,8 +732,8 @@ export const causes = {
   "a name of 1 to 65535 bytes without NUL is needed": "名称须为 1 到 65535 字节且不含 NUL",
   "the list of {whose}: {+why}": "{whose} 的列表：{+why}",
   "it exceeds the limit of {n} rules or {size} MB": "超过了 {n} 条规则或 {size} MB 的上限",
-  "{word} is none of clientid, username, peerhost, peerhost_net, clientid_re, username_re":
-    "{word} 不是 clientid、username、peerhost、peerhost_net、clientid_re、username_re 之一",
+  "{word} is none of clientid, username, peerhost, peerhost_net, clientid_re, username_re, certificate":
+    "{word} 不是 clientid、username、peerhost、peerhost_net、clientid_re、username_re、certificate 之一",
   "a ban cannot be for all clients": "不能封禁所有客户端",
   "{who} is no address": "{who} 不是地址",
   "{who} is no network such as 192.0.2.0/24": "{who} 不是 192.0.2.0/24 这样的网段",

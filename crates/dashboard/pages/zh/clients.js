@@ -2,6 +2,15 @@
 
 export const clients = {
   "1 week": "1 周",
+  Devices: "设备",
+  "never seen": "从未上线",
+  online: "在线",
+  offline: "离线",
+  "offline for an hour": "离线一小时以上",
+  "offline for a day": "离线一天以上",
+  "certificate ends within 30 days": "证书在 30 天内到期",
+  "Certificate ends": "证书到期",
+  "No device matches.": "没有符合条件的设备。",
   "Offline for at least": "离线时长至少",
   "Size of the queue": "队列大小",
   "End offline sessions": "终止离线会话",

@@ -969,6 +969,21 @@ export const descriptions = {
     "列出集群的共享组及其成员，每个节点最多 1,000 个。",
   "Publishes a message. Fields: topic or topics (separated by commas), payload, encoding (plain, base64), qos, retain, clientid, properties, user_properties, return (asks for message ids).":
     "发布消息。字段：topic 或 topics (以逗号分隔)、payload、encoding (plain、base64)、qos、retain、clientid、properties、user_properties、return (返回消息 ID)。",
+  "Publishes a request, and returns the answer of the device. The status is 404 without a subscriber, 504 without an answer, and 429 at the limit. Fields: topic, payload, encoding, qos, reply_topic, match, timeout, properties.":
+    "发布一条请求并返回设备的应答。没有订阅者时状态为 404，没有应答时为 504，达到上限时为 429。字段：topic、payload、encoding、qos、reply_topic、match、timeout、properties。",
+  "Lists the devices and when they were last seen, with broker.last_seen. Filters: online, offline (for at least an age such as 1h), cert_ends (within an age), _like_clientid; never lists the built-in users without a record.":
+    "列出设备及其最后在线时间，需要 broker.last_seen。过滤条件：online、offline（离线至少多久，例如 1h）、cert_ends（多久之内到期）、_like_clientid；never 列出没有记录的内置用户。",
+  "Returns the record of one device.": "返回一台设备的记录。",
+  "Begins to run a rule on the stored messages of a stream. Fields: stream, from, until.":
+    "开始对流中已存储的消息运行一条规则。字段：stream、from、until。",
+  "Returns the last replay of a rule, and its progress.": "返回一条规则最近一次的重放及其进度。",
+  "Ends the replay of a rule. The records in its buffers are still sent.": "结束一条规则的重放。其缓冲区中的记录仍会发送。",
+  "Keeps a record of each client id under `$SYS/devices/`, for this time after it has left, such as `30d`.":
+    "在 `$SYS/devices/` 下为每个客户端 ID 保留一条记录，客户端离开后保留这么长时间，例如 `30d`。",
+  "The user names of the bridges whose word on the publisher and time of a message counts, separated by commas. `hall-*` stands for all names with that beginning. Such a bridge has its user name as its client id, and no other login may take that id.":
+    "可信桥接的用户名，以逗号分隔：它们所声明的消息发布者和时间会被采信。`hall-*` 表示所有以此开头的名字。这类桥接以用户名作为客户端 ID，其他登录不能占用该 ID。",
+  "Adds the publisher and the time to each outgoing message, for a FlockMQ that has this bridge in `mqtt.sites`. It needs MQTT 5.0.":
+    "为每条发出的消息附上发布者和时间，供在 `mqtt.sites` 中列有此桥接的 FlockMQ 使用。需要 MQTT 5.0。",
   "Publishes the messages of a list.": "批量发布消息。",
   "Lists the listeners of all running nodes.": "列出所有运行中节点的监听器。",
   "Lists the listeners of one node.": "列出指定节点的监听器。",
@@ -1215,15 +1230,15 @@ export const descriptions = {
   "Lists the LwM2M devices of a node.": "列出某个节点的 LwM2M 设备。",
   "Returns the last answer of an LwM2M device of this node to a command.": "返回本节点的 LwM2M 设备对某条命令的最近一次应答。",
   "Returns the last answer of an LwM2M device of a node to a command.": "返回某个节点的 LwM2M 设备对某条命令的最近一次应答。",
-  "Bans a client id, user name, address, network or regular expression, and ends its sessions. Fields: as (clientid, username, peerhost, peerhost_net, clientid_re, username_re), who, until, by, reason.":
-    "封禁客户端 ID、用户名、地址、网段或正则表达式，并结束其会话。字段：as（clientid、username、peerhost、peerhost_net、clientid_re、username_re）、who、until、by、reason。",
+  "Bans a client id, user name, address, network or regular expression, and ends its sessions. Fields: as (clientid, username, peerhost, peerhost_net, clientid_re, username_re, certificate), who, until, by, reason.":
+    "封禁客户端 ID、用户名、地址、网段或正则表达式，并结束其会话。字段：as（clientid、username、peerhost、peerhost_net、clientid_re、username_re、certificate）、who、until、by、reason。",
   "Stores a file on this node. Fields: file (its text), filename, and encoding (base64) for an archive. With ?raw=true&filename=NAME the body is the file itself.":
     "在本节点保存文件。字段：file（文件内容）、filename，归档文件还需 encoding（base64）。使用 ?raw=true&filename=NAME 时，请求体即文件本身。",
   "Lists the client ids that have a password. Filters: clientid, _like_clientid, group.":
     "列出设有密码的客户端 ID。筛选条件：clientid、_like_clientid、group。",
-  "Changes the password of a client id. Fields: password, is_superuser.": "修改客户端 ID 的密码。字段：password、is_superuser。",
+  "Changes the password of a client id. Fields: password, keep_old, is_superuser.": "修改客户端 ID 的密码。字段：password、keep_old、is_superuser。",
   "Lists the users. Filters: username, _like_username, group.": "列出用户。筛选条件：username、_like_username、group。",
-  "Changes the password of a user. Fields: password, is_superuser.": "修改用户的密码。字段：password、is_superuser。",
+  "Changes the password of a user. Fields: password, keep_old, is_superuser.": "修改用户的密码。字段：password、keep_old、is_superuser。",
   "Refuses a login by a back end, a token or a certificate that names neither a tenant nor the platform, and lets a plain claim or field with the name of `tenants.attribute` name the tenant. `auto` does so if `tenants.attribute` is set.":
     "拒绝既未指明租户也未指明平台的后端、令牌或证书登录，并允许与 `tenants.attribute` 同名的普通声明或字段指明租户。`auto` 在设置了 `tenants.attribute` 时如此。",
   "Maximum number of tenants with their own label in the metrics of a node. Each has eight series.":

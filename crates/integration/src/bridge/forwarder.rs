@@ -60,6 +60,8 @@ pub(super) struct RecordBuilder {
     incoming_topics: TopicMap,
     /// 1 with `at_least_once`, as only an acknowledgement shows that the remote broker has a message.
     qos_min: QoS,
+    forwards_origin: bool,
+    sites: config::Sites,
 }
 
 impl RecordBuilder {
@@ -71,6 +73,8 @@ impl RecordBuilder {
             topics: setup.outgoing_topics.clone(),
             incoming_topics: setup.all_incoming(),
             qos_min: if setup.queue.storage.is_durable() { QoS::AtLeastOnce } else { QoS::AtMostOnce },
+            forwards_origin: setup.settings.forwards_origin,
+            sites: setup.sites.clone(),
         }
     }
 
@@ -88,6 +92,8 @@ impl RecordBuilder {
         let key = order_key(message.publisher_id());
         let mut buffer = Vec::new();
         let properties = self.incoming_topics.request_properties(message, topic, &mut buffer);
+        let changed = crate::origin::properties_to_send(message, properties, self.forwards_origin, &self.sites);
+        let properties = changed.as_deref().map_or(properties, mqtt::Properties::from_trusted_bytes);
         let sent = MessageRef { topic, properties, qos: qos.max(self.qos_min).min(qos_max), ..*message };
         Some((to_record(&sent, key, now), qos))
     }

@@ -14,7 +14,7 @@ use crate::delivery::{Storage, replace_disk_buffer};
 pub fn import_queue(settings: &Settings, name: &str, messages: &[Message], now: Epoch) -> Result<(), String> {
     let store = || {
         let bridge = settings.bridges.iter().find(|bridge| bridge.name == name).ok_or("it has no settings")?;
-        let setup = BridgeSetup::new(bridge, &settings.node.name)?;
+        let setup = BridgeSetup::new(bridge, settings)?;
         let Storage::Directory(directory) = &setup.queue.storage else {
             return Err("it has no queue.replayq_dir".into());
         };

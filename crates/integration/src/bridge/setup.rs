@@ -41,6 +41,7 @@ pub struct BridgeSetup {
     pub(super) hears_peers: bool,
     pub(super) state_topic: Option<String>,
     pub(super) queue: QueueOptions,
+    pub(super) sites: config::Sites,
     /// The settings and the versions of the TLS files from which all this was made.
     pub(super) settings: config::Bridge,
     tls_files: FileVersions,
@@ -54,8 +55,8 @@ pub(super) enum Connections {
 }
 
 impl BridgeSetup {
-    pub(super) fn new(bridge: &config::Bridge, node: &str) -> Result<BridgeSetup, String> {
-        let address = Address::parse(&bridge.address)?;
+    pub(super) fn new(bridge: &config::Bridge, settings: &config::Settings) -> Result<BridgeSetup, String> {
+        let (node, address) = (&*settings.node.name, Address::parse(&bridge.address)?);
         let files = bridge.tls.iter().flat_map(|tls| [&tls.cacertfile, &tls.certfile, &tls.keyfile]).flatten();
         let tls_files = FileVersions::from_paths(&files.cloned().collect::<Vec<_>>());
         let mut server = address.server_settings(None, bridge.retry_interval)?;
@@ -98,6 +99,9 @@ impl BridgeSetup {
                 packet_bytes_max: bridge.packet_bytes_max.map(|max| max.try_into().unwrap_or(u32::MAX)),
             },
         };
+        if bridge.forwards_origin && options.version != Version::V5 {
+            return Err("forward_origin needs proto_ver = mqttv5".into());
+        }
         options.check()?;
         let mut setup = BridgeSetup {
             name: bridge.name.clone(),
@@ -116,6 +120,7 @@ impl BridgeSetup {
             hears_peers: false,
             state_topic,
             queue: queue_options(bridge),
+            sites: settings.broker.sites.clone(),
             settings: bridge.clone(),
             tls_files,
         };

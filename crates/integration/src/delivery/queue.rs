@@ -200,6 +200,11 @@ impl Queue {
         }
     }
 
+    /// False if a buffer that drops records is half full. One that keeps all has its own back-pressure.
+    pub fn has_room(&self) -> bool {
+        self.0.shared.has_room_to_resend()
+    }
+
     /// While the sink is stopped on this node, the lease of a replicated buffer goes to any node that reaches the sink.
     pub fn set_sink_stopped(&self, is_stopped: bool) {
         self.0.change(|_| self.0.shared.replicated.consumer.lock().set_sink_stopped(is_stopped));

@@ -94,8 +94,10 @@ impl RunningAction {
             };
             if let Some(queue) = self.queue.as_ref().filter(keeps) {
                 self.counters.count(RunOutcome::Queued);
-                return output
-                    .send(queue, Record { fallback: self.fallback_data(run), ..sender::unrendered_record(run) });
+                return output.send(
+                    queue,
+                    Record { fallback: self.fallback_data(run), ..sender::unrendered_record(run, &self.id) },
+                );
             }
             self.counters.record_error(&self.id, error);
             run_fallbacks(&self.fallbacks, run, output);
@@ -139,7 +141,7 @@ impl RunningAction {
             }
             CompiledAction::Send(sender) => {
                 let queue = self.queue.as_ref().ok_or("the action has no buffer")?;
-                let key = sender.render(run, RecordId::next(*now), scratch)?;
+                let key = sender.render(run, origin.new_record_id(&self.id, *now), scratch)?;
                 if not_utf8::was_replaced(result, scratch) {
                     queue.count_not_utf8();
                 }

@@ -87,7 +87,12 @@ impl RunningRule {
             }
             Ok(results) => {
                 self.counters.count(RunOutcome::Success);
-                let runs = results.iter().map(|result| ActionInput { result, origin, now, is_indirect });
+                let runs = results.iter().zip(0..).map(|(result, number)| ActionInput {
+                    result,
+                    origin: origin.of_result(&self.definition.id, number),
+                    now,
+                    is_indirect,
+                });
                 run_actions(&self.actions, self.definition.on_action_failed, runs, output).map(|()| results.len())
             }
             Err(fault) => {

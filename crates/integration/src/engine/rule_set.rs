@@ -20,6 +20,7 @@ pub(super) struct RuleSet {
     /// For each event type, the QoS with which `rule_engine.events` also publishes the event as a message.
     pub published_events: [Option<QoS>; EventType::ALL.len()],
     pub ignores_sys: bool,
+    pub sites: config::Sites,
     pub needs_publishers: bool,
     pub has_connection_memory: bool,
     pub has_schemas: bool,
@@ -115,6 +116,7 @@ impl RuleSet {
             by_event,
             published_events,
             ignores_sys,
+            sites: settings.broker.sites.clone(),
             needs_publishers,
             has_connection_memory,
             has_schemas,

@@ -18,6 +18,7 @@ use super::run::ActionInput;
 use crate::component::ResultOrigin;
 use crate::events::{self, EventColumns, EventState};
 use crate::message_fields::plain_message;
+use crate::origin::Origin;
 
 /// The publisher name of the messages that `rule_engine.events` publishes.
 const EVENTS_PUBLISHER: &str = "emqx_events";
@@ -152,8 +153,11 @@ impl RuleRunner {
             |it: &&MessageRef<'_>| !self.ignores_message(it) && !skips_topic_rules(EventType::MessagePublish, it);
         let (message, mut found) = (event.client_and_message().1.filter(runs_rules)?, Vec::new());
         self.set.find(EventType::MessagePublish, message.topic, &mut found);
-        let columns = EventColumns::new(event, EventType::MessagePublish, now, &self.state);
+        let at_site = Origin::of(message, &self.set.sites);
+        let columns =
+            EventColumns::new(event, EventType::MessagePublish, now, &self.state).with_origin(at_site.as_ref());
         let client_id = event.client_and_message().0.map_or("", |client| client.client_id);
+        let client_id = at_site.as_ref().map_or(client_id, |it| &it.publisher);
         let origin = ResultOrigin { client_id, message: Some(*message), ..ResultOrigin::default() };
         let schemas = self.memories.schemas.registry();
         let mut input = Input::new(&columns);
@@ -190,7 +194,12 @@ impl RuleRunner {
     }
 
     fn run_matched_rules(&mut self, event: &Event<'_>, event_type: EventType, origin: ResultOrigin<'_>, now: Epoch) {
-        let columns = EventColumns::new(event, event_type, now, &self.state);
+        let at_site = origin.message.as_ref().and_then(|it| Origin::of(it, &self.set.sites));
+        let (at_site, mut origin) = (at_site.as_ref().filter(|_| event_type == EventType::MessagePublish), origin);
+        if let Some(it) = at_site {
+            (origin.client_id, origin.seed) = (&it.publisher, Some(it.id));
+        }
+        let columns = EventColumns::new(event, event_type, now, &self.state).with_origin(at_site);
         let schemas = self.set.has_schemas.then(|| self.memories.schemas.registry());
         let mut input = Input::new(&columns);
         schemas.iter().for_each(|all| input.schemas = all);

@@ -11,6 +11,7 @@ use rules::{Column, Columns, Dialect, EventType, Value};
 use super::extended;
 use super::properties::{USER, USER_PAIRS, properties_to_fields};
 use super::state::{EventState, message_drop_reason};
+use crate::origin::Origin;
 
 /// The columns of one event. All rules share one instance, so that they see the same `id`.
 pub struct EventColumns<'a> {
@@ -19,6 +20,8 @@ pub struct EventColumns<'a> {
     now: Epoch,
     state: &'a EventState,
     id: OnceCell<String>,
+    /// It replaces the publisher and the time of a message from a site.
+    origin: Option<&'a Origin<'a>>,
 }
 
 impl<'a> Columns<'a> for EventColumns<'a> {
@@ -32,8 +35,9 @@ impl<'a> Columns<'a> for EventColumns<'a> {
             (Column::Payload, Some(message)) => message.payload.into(),
             (Column::Topic, Some(message)) => message.topic.into(),
             (Column::Event, _) => self.event_type.name().into(),
-            (Column::Timestamp, _) => self.now.0.into(),
+            (Column::Timestamp, _) => self.origin.map_or(self.now, |it| it.time).0.into(),
             (Column::Node, _) => self.state.node().into(),
+            (Column::ClientId, _) if let Some(origin) = self.origin => (&*origin.publisher).into(),
             (Column::ClientId, _) => client.map(|client| client.client_id).or_else(|| publisher_id(message?)).into(),
             (Column::Username, _) => client.and_then(|client| client.username).into(),
             (Column::Tenant, _) => tenant_of(self.event).into(),
@@ -61,7 +65,12 @@ impl<'a> Columns<'a> for EventColumns<'a> {
 impl<'a> EventColumns<'a> {
     /// `event_type` must be the result of [`super::event_type`] for this event.
     pub fn new(event: &'a Event<'a>, event_type: EventType, now: Epoch, state: &'a EventState) -> EventColumns<'a> {
-        EventColumns { event, event_type, now, state, id: OnceCell::new() }
+        EventColumns { event, event_type, now, state, id: OnceCell::new(), origin: None }
+    }
+
+    #[inline]
+    pub fn with_origin(self, origin: Option<&'a Origin<'a>>) -> EventColumns<'a> {
+        EventColumns { origin, ..self }
     }
 
     fn message_column(&self, message: &MessageRef<'a>, column: Column) -> Value<'a> {
@@ -71,7 +80,7 @@ impl<'a> EventColumns<'a> {
             (Column::Flags, _) => self.flags(message),
             (Column::Headers, _) => self.headers(message),
             (Column::PubProps, _) => Value::object(self.properties(message)),
-            (Column::PublishReceivedAt, _) => message.created.0.into(),
+            (Column::PublishReceivedAt, _) => self.origin.map_or(message.created, |it| it.time).0.into(),
             (Column::FromClientId, _) => publisher_id(message).into(),
             (Column::FromUsername, _) => {
                 self.state.publisher(self.event).and_then(|it| it.username.as_deref().map(str::to_owned)).into()
@@ -253,7 +262,7 @@ pub fn strip_share_prefix(filter: &str) -> &str {
 }
 
 pub fn is_sys(message: &MessageRef<'_>) -> bool {
-    message.publisher.is_empty() && message.topic.starts_with("$SYS/")
+    message.publisher.is_empty() && mqtt::tenant::device_name(message.topic).starts_with("$SYS/")
 }
 
 /// Returns the tenant of an event's message, or else of its client.

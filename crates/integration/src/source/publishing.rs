@@ -23,7 +23,7 @@ impl SourceChannel {
         let is_publishable = |message: &&Message| {
             let message = message.view();
             let topic = delayed::target_topic(message.topic).unwrap_or(message.topic);
-            let why = if topic.split('/').next() == Some("$SYS") {
+            let why = if topic.split('/').next() == Some("$SYS") || broker::device_records::is_record_topic(topic) {
                 "only this cluster publishes to $SYS: set a mount point"
             } else if mqtt::topic::has_discouraged_characters(topic) {
                 "the topic has a control character, at which many subscribers close their connection"

@@ -141,7 +141,7 @@ pub enum AclVerdict {
 #[serde(deny_unknown_fields)]
 pub struct BanEntry {
     #[serde(rename = "as")]
-    #[schemars(extend("enum" = ["clientid", "username", "peerhost", "peerhost_net", "clientid_re", "username_re"]))]
+    #[schemars(extend("enum" = ["clientid", "username", "peerhost", "peerhost_net", "clientid_re", "username_re", "certificate"]))]
     pub kind: String,
     pub who: String,
     #[serde(default, skip_serializing_if = "is_default")]

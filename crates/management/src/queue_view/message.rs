@@ -5,6 +5,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use broker::queue_view::checksum;
+use integration::origin::Origin;
 use integration::schemas::Schemas;
 use mqtt::{Properties, Property};
 use schemars::JsonSchema;
@@ -37,6 +38,11 @@ pub struct QueuedMessage {
     pub mqueue_priority: u32,
     /// Empty if the node has published it.
     pub from_clientid: String,
+    /// The publisher at a site of `mqtt.sites`, and the time there. Only streams and declared queues show them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin_clientid: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin_at: Option<u64>,
     pub publish_at: u64,
     pub age_ms: u64,
     pub expires_at: Option<u64>,
@@ -69,6 +75,7 @@ pub struct MessageFormat {
     pub truncate: usize,
     /// Without them no payload is decoded.
     pub schemas: Option<Arc<Schemas>>,
+    pub sites: config::Sites,
 }
 
 impl MessageFormat {
@@ -76,7 +83,13 @@ impl MessageFormat {
     pub fn new(namespace: &Namespace, payload: Option<&str>) -> Result<MessageFormat> {
         let encoding = serde_json::from_value(payload.unwrap_or("base64").into())
             .map_err(|_| Refusal::bad_parameter("payload must be none, base64 or plain"))?;
-        Ok(MessageFormat { namespace: namespace.clone(), encoding, truncate: usize::MAX, schemas: None })
+        Ok(MessageFormat {
+            namespace: namespace.clone(),
+            encoding,
+            truncate: usize::MAX,
+            schemas: None,
+            sites: Default::default(),
+        })
     }
 
     /// Runs on the background thread.
@@ -102,6 +115,7 @@ impl MessageFormat {
             None => (PayloadEncoding::Base64, Some(STANDARD.encode(&message.payload[..size.min(self.truncate)]))),
         };
         let sum = sum.unwrap_or_else(|| checksum(bytes));
+        let origin = Origin::of(&message, &self.sites);
         Ok(QueuedMessage {
             msgid: msgid(created, sum),
             topic: self.namespace.show(message.topic),
@@ -109,6 +123,8 @@ impl MessageFormat {
             retain: message.retain,
             mqueue_priority: 0,
             from_clientid: self.namespace.show(&String::from_utf8_lossy(message.publisher_id())),
+            origin_clientid: origin.as_ref().map(|it| self.namespace.show(&it.publisher)),
+            origin_at: origin.map(|it| it.time.0),
             publish_at: created,
             age_ms: now.saturating_sub(created),
             expires_at: message.expiry.map(|seconds| created.saturating_add(u64::from(seconds) * 1_000)),

@@ -14,6 +14,7 @@ pub mod fields;
 pub mod import;
 pub mod metrics;
 pub mod records;
+pub mod replay;
 pub mod risk;
 pub mod rollout;
 pub mod rules_file;

@@ -62,7 +62,7 @@ impl<'a> ExportWriter<'a> {
         out.write_all(b"{\"version\":\"4.4\",\n")?;
         self.list(out, "rules", self.rules.rules.iter())?;
         self.list(out, "resources", self.rules.resources.iter())?;
-        let bans = self.bans().filter(|(kind, ..)| !kind.is_pattern());
+        let bans = self.bans().filter(|(kind, ..)| !kind.is_only_for_bans());
         self.list(out, "blacklist", bans.map(|(kind, who, _, ban)| ban_row(kind, who, &ban)))?;
         self.list(out, "apps", apps.iter().map(|(_, id, _, it)| application_row(id, it)))?;
         self.list(out, "users", users.iter().map(|(_, name, _, it)| dashboard_user_row(name, it)))?;
@@ -95,7 +95,7 @@ impl<'a> ExportWriter<'a> {
         let lists = self.of_platform::<AclList>(ACL_LIST).filter(|(_, name, ..)| mqtt::tenant::of(name).is_none());
         let row = |(kind, name, _, list)| json!({"type": kind, "login": name, "list": list});
         self.list_if_any(out, "acl_lists", lists.map(row))?;
-        let bans = self.bans().filter(|(kind, ..)| kind.is_pattern());
+        let bans = self.bans().filter(|(kind, ..)| kind.is_only_for_bans());
         self.list_if_any(
             out,
             "ban_rules",

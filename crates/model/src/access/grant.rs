@@ -38,6 +38,8 @@ pub struct Grant {
     pub has_own_key: bool,
     /// Common name and subject of the client's certificate. A missing one is empty.
     pub certificate: Option<Box<[String; 2]>>,
+    /// The hash of the key in that certificate, and its end in milliseconds since 1970. It is not stored with a session.
+    pub key_and_end: Option<(Arc<str>, u64)>,
     /// The certificate in base64, if the client has a will and an ACL back end wants it.
     pub cert_pem: Option<Box<str>>,
     /// The client id that the ACL, bans, messages and events use instead of the real one. Many sessions may share this id.

@@ -4,6 +4,8 @@
 
 mod rfc2253;
 
+use std::sync::Arc;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use config::CertPart;
@@ -43,6 +45,11 @@ pub struct CertNames {
     pub subject: Option<String>,
     /// The whole certificate in base64, if the client has shown it to this node.
     pub pem: Option<String>,
+    /// The SHA-256 of its public key in hexadecimal digits, by which it is revoked. The hash of the whole certificate would not do:
+    /// anybody can turn an ECDSA signature into another valid one.
+    pub key_hash: Option<Arc<str>>,
+    /// The end of its validity, in milliseconds since 1970.
+    pub ends_at: u64,
     /// True if the certificate lacks the configured part, or the part is not a valid MQTT name. The client must be refused,
     /// or it could choose a name itself.
     pub unusable: bool,
@@ -76,6 +83,8 @@ impl CertNameMapping {
         let subject = parsed.as_ref().map(|(_, certificate)| certificate.subject());
         CertNames {
             pem: Some(STANDARD.encode(der)),
+            key_hash: parsed.as_ref().map(|(_, it)| hex::encode(openssl::sha::sha256(it.public_key().raw)).into()),
+            ends_at: parsed.as_ref().map_or(0, |(_, it)| it.validity().not_after.timestamp().max(0) as u64 * 1_000),
             ..self.names_from_parts(|part| Some(cert_part_text(part, der, subject)))
         }
     }
@@ -111,10 +120,7 @@ fn cert_part_text(part: CertPart, der: &[u8], subject: Option<&X509Name<'_>>) ->
     match part {
         // A user name must be text, so DER is encoded like PEM.
         CertPart::Der | CertPart::Pem => Some(STANDARD.encode(der)),
-        CertPart::Md5 => {
-            let hash = Md5::digest(der);
-            Some(hash.iter().map(|byte| format!("{byte:02x}")).collect())
-        }
+        CertPart::Md5 => Some(hex::encode(Md5::digest(der))),
         CertPart::CommonName => {
             let name = subject?.iter_common_name().next()?;
             name.as_str().ok().map(str::to_owned)

@@ -173,6 +173,7 @@ pub fn admit_client(
             mountpoint: granted.or(profile.mountpoint),
             attributes: grant.as_ref().map(|grant| grant.attributes.clone()).unwrap_or_default(),
             cert_pem: profile.cert_pem.filter(|_| sources.acl_needs_cert_pem()),
+            key_hash: names.and_then(|names| names.key_hash.clone()),
             ..profile
         })
     });
@@ -245,6 +246,15 @@ fn finish_login(
     let client = broker::ClientIdentity { client_id, username: connect.username, peer };
     if let Err(denial) = sources.check_stored_id(&client, &listener.zone) {
         return Err(reason_code(*login.denial.insert(denial)));
+    }
+    if sources.poses_as_site(&client, grant.as_deref()) {
+        if platform::log::admit_client_line(client_id) {
+            tracing::warn!(clientid = client_id, %peer, "a client is refused: an id of mqtt.sites needs the login of that name");
+        }
+        return Err(Reason::NotAuthorized);
+    }
+    if listener.zone.enable_ban && profile.as_ref().is_some_and(|it| sources.is_revoked(it)) {
+        return Err(reason_code(*login.denial.insert(Denial::Banned)));
     }
     let info = ConnInfo {
         assigned: connect.client_id.is_empty(),

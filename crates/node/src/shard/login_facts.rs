@@ -68,6 +68,7 @@ pub fn complete_grant(
         let grant = Arc::make_mut(grant.get_or_insert_default());
         let both = [&names.common_name, &names.subject].map(|name| name.clone().unwrap_or_default());
         grant.certificate = Some(both.into());
+        grant.key_and_end = names.key_hash.clone().map(|hash| (hash, names.ends_at));
         let is_certified = |name| [&names.username, &names.client_id].iter().any(|it| it.as_deref() == Some(name));
         grant.has_proved_client_id |= is_certified(client.client_id);
         // No source checks the user name of a client whose pre-shared key is its login.

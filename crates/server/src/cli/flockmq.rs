@@ -9,7 +9,7 @@ use node::ready::StartupReporter;
 use platform::product::{PRODUCT, VERSION};
 
 use super::output::{Outcome, print, succeed, warn};
-use super::{Installation, RunNodeFn, import_mosquitto, is_help, run_node_command, serve, texts, user};
+use super::{Installation, RunNodeFn, import_mosquitto, is_help, is_revocation, run_node_command, serve, texts, user};
 
 const RUN_HELP: &str = "Usage: flockmq run
 
@@ -79,7 +79,7 @@ pub(super) fn main(install: &Installation, node: RunNodeFn, commit: &str, words:
             Err("This command acts only on the node of this machine, but FLOCKMQ_SERVER names another one. Unset it."
                 .into())
         }
-        [first, ..] if texts::is_command(first) || first == serve::SERVE => {
+        [first, ..] if (texts::is_command(first) && !is_revocation(words)) || first == serve::SERVE => {
             run_node_command(install, node, commit, words)
         }
         _ => {

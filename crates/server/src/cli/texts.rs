@@ -109,17 +109,22 @@ A later run keeps the installations that exist, and adds those of new hosts.
     },
     CommandHelp {
         words: "cert",
-        about: "issue certificates for clients, or renew the test certificates",
+        about: "issue or revoke certificates of clients, or renew the test certificates",
         more: "emqx cert issue DIR [NAME...] [OPTIONS]
 
 Writes DIR/clients/NAME.pem and NAME.key for each name. The first run makes the CA of the clients, and prints the settings that it needs.
 DIR is that of `emqx init --secure`, or a new directory.
 
   --names FILE                further names, one in each line
+  --csr FILE                  sign the request of one device, which keeps its key. Without NAME, its common name counts
   --days N                    their validity, or an age such as 2y; 730 without this option
   --renew                     also for names that have a certificate. The old files stay as NAME.pem.old1 and so on
   --rsa                       make RSA keys
   --cacert FILE --cakey FILE  sign with this CA instead
+
+emqx cert revoke FILE
+
+Bans the key of that certificate in the running cluster, and ends its connections. The session stays for the next certificate.
 
 emqx cert renew-test [--rsa]
 

@@ -71,6 +71,7 @@ pub struct LetterCount {
 fn format_and_limit(admin: &Admin, request: &Request) -> Result<(MessageFormat, usize)> {
     let mut format = MessageFormat::new(&request.namespace, request.query("payload"))?;
     format.schemas = Some(admin.integration.schemas.clone());
+    format.sites = admin.node.settings().broker.sites.clone();
     format.truncate = request.query_number("truncate")?.map_or(usize::MAX, |bytes| bytes as usize);
     let limit = request.query_number("limit")?.unwrap_or(100);
     let invalid = || Refusal::bad_parameter(format!("limit must be from 1 to {LIMIT_MAX}"));

@@ -170,7 +170,7 @@ const CASES: &[(&str, u8, &str)] = &[
     ("banned add clientid c", 0, "ok\n"),
     ("banned add peerhost 10.0.0.1 60", 0, "ok\n"),
     ("banned add clientid c soon", 1, "Invalid options: Duration: \"soon\" is no length of time, such as 90s, 1h30m or 7d\n"),
-    ("banned add host c", 1, "Error: host is none of clientid, username, peerhost, peerhost_net, clientid_re, username_re\n"),
+    ("banned add host c", 1, "Error: host is none of clientid, username, peerhost, peerhost_net, clientid_re, username_re, certificate\n"),
     ("banned del clientid c", 0, "ok\n"),
     ("banned del clientid d", 1, "Not Found.\n"),
     ("users list", 0, "joe\n"),

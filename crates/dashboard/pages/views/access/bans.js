@@ -14,7 +14,7 @@ import { buttonColumn } from "../../parts/table.js";
 import { t } from "../../words.js";
 
 /**
- * @typedef {"clientid" | "username" | "peerhost" | "peerhost_net" | "clientid_re" | "username_re"} Kind
+ * @typedef {"clientid" | "username" | "peerhost" | "peerhost_net" | "clientid_re" | "username_re" | "certificate"} Kind
  * @typedef {{ as: Kind, who: string, by: string, reason: string, at: number, until: number | null }} Ban
  */
 
@@ -27,6 +27,7 @@ export function Bans() {
     peerhost_net: t("network"),
     clientid_re: t("client ids that match"),
     username_re: t("user names that match"),
+    certificate: t("key of a certificate"),
   };
   const add = () =>
     askBan({

@@ -5,9 +5,10 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use auth::passwords::{self, LegacyHash, PASSWORD_BYTES_MAX, RANDOM_PASSWORD_BYTES_MIN};
-use auth::{Kind, ScramKeys, StoredUser, User};
+use auth::{Kind, OldPassword, ScramKeys, StoredUser, User};
 use config::{HashScheme, UserHash};
 use node::{Node, RecordWrite};
 use platform::Clock;
@@ -31,6 +32,8 @@ static TURN: Mutex<()> = Mutex::const_new(());
 pub struct UserChange {
     pub name: String,
     pub secret: Option<Secret>,
+    /// The time for which the present password counts beside a new one. A new one without this ends all others.
+    pub keep_old: Option<Duration>,
     /// True if the user may also log in by SCRAM.
     pub scram: Option<bool>,
     pub is_superuser: Option<bool>,
@@ -82,10 +85,11 @@ impl UserChange {
 
     /// Returns the change that restores a user of an export.
     pub fn of_stored(name: String, user: User) -> UserChange {
-        let User { hash, scram, created_at, is_superuser, client_id, tenant, is_platform } = user;
+        let User { hash, scram, created_at, is_superuser, client_id, tenant, is_platform, .. } = user;
         UserChange {
             name,
             secret: Some(Secret::Stored { hash, scram: scram.map(Box::new), created_at, digest: None }),
+            keep_old: None,
             scram: None,
             is_superuser: Some(is_superuser),
             tenant: Some(tenant),
@@ -112,6 +116,9 @@ impl UserChange {
         }
         if matches!(self.secret, Some(Secret::Hash(_))) && self.scram == Some(true) {
             return Err(Refusal::of_field("scram", "SCRAM needs the password, and not its hash"));
+        }
+        if self.keep_old.is_some() && self.secret.is_none() {
+            return Err(Refusal::of_field("keep_old", "keep_old needs a new password"));
         }
         check_platform(self.is_platform == Some(true), self.tenant.as_ref().and_then(Option::as_deref))
     }
@@ -148,6 +155,12 @@ impl UserStore {
                 (user.hash, user.scram, user.created_at) = (hash, scram.map(|keys| *keys), created_at);
             }
             Some(Secret::Password(_) | Secret::RandomPassword(_)) => {}
+        }
+        if change.secret.is_some() {
+            user.old_password = known.zip(change.keep_old).map(|(known, time)| OldPassword {
+                hash: known.hash.clone(),
+                until: Clock::epoch().0.saturating_add(time.as_secs().saturating_mul(1_000)),
+            });
         }
         user.tenant = self.owner_after(node, change, known)?;
         user.is_superuser = change.is_superuser.unwrap_or(user.is_superuser);

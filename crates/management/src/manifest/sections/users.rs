@@ -97,6 +97,7 @@ fn to_change(entry: UserEntry, legacy: LegacyHash) -> std::result::Result<(Kind,
     let change = UserChange {
         name: name.to_owned(),
         secret,
+        keep_old: None,
         scram: Some(entry.scram),
         is_superuser: Some(entry.is_superuser),
         tenant: Some(entry.tenant),

@@ -209,6 +209,7 @@ impl Worker {
                 shard.acl().clear_acl_cache(client.as_deref());
                 send_reply(reply, client.is_none_or(|client| shard.directory().client(&client).is_some()));
             }
+            ClientCommand::Ban { kind: Kind::Certificate, who, .. } => self.disconnect_revoked(&who, now),
             ClientCommand::Ban { kind, who, keeps_sessions } => {
                 let client_id = (kind == Kind::ClientId).then_some(&*who);
                 let Ok(target) = BanTarget::parse(kind, &who) else { return };
@@ -236,6 +237,24 @@ impl Worker {
                 send_reply(reply, shard.directory().top_memory_users(count, |conn| fx.outs[conn.0 as usize].out.len()));
             }
             ClientCommand::Congested(reply) => send_reply(reply, self.congested_clients()),
+        }
+    }
+
+    /// Ends the connections with a banned certificate. Their sessions stay.
+    fn disconnect_revoked(&mut self, who: &str, now: Now) {
+        let Ok(target) = BanTarget::parse(Kind::Certificate, who) else { return };
+        let revoked = self.asked_clients.iter().filter(|(at, client)| {
+            let (tenant, key) = (client.profile.tenant.as_deref(), client.profile.key_hash.as_deref());
+            key.is_some_and(|key| target.matches_key(tenant, key)) && self.conns[**at as usize].listener.zone.enable_ban
+        });
+        for at in Vec::from_iter(revoked.map(|(at, _)| *at)) {
+            let directory = self.shard.directory();
+            let id = directory.client_info_at(ConnId(at)).map(|client| client.client_id);
+            match id.filter(|id| directory.connection(id) == Some(ConnId(at))) {
+                Some(id) => self.shard.disconnect_client(&id, now, &mut self.effects),
+                // It still waits for its session, which another connection may have.
+                None => self.drop_connection(at, "banned", now),
+            }
         }
     }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use config::text_file::{self, Comments};
 use net::tls::installation::KeyKind;
 use openssl::asn1::{Asn1Time, Asn1TimeRef};
 use openssl::bn::BigNum;
@@ -12,12 +13,12 @@ use openssl::ec::{EcGroup, EcKey};
 use openssl::error::ErrorStack;
 use openssl::hash::MessageDigest;
 use openssl::nid::Nid;
-use openssl::pkey::{Id, PKey, Private};
+use openssl::pkey::{HasPublic, Id, PKey, Private, Public};
 use openssl::rsa::Rsa;
 use openssl::x509::extension::{
     AuthorityKeyIdentifier, BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAlternativeName, SubjectKeyIdentifier,
 };
-use openssl::x509::{X509, X509Builder, X509Name, X509NameRef, X509VerifyResult};
+use openssl::x509::{X509, X509Builder, X509Name, X509NameRef, X509Req, X509VerifyResult};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -29,6 +30,8 @@ use super::files;
 const AUTHORITY_DAYS: u32 = 20 * 365;
 /// Apple's systems refuse a server certificate that is valid for more than 825 days.
 pub(super) const HOST_DAYS: u32 = 2 * 365;
+/// That of RSA with 2048 bits.
+const KEY_STRENGTH_MIN: u32 = 112;
 
 /// A private key with its certificate, which is the first of the chain.
 #[derive(Clone)]
@@ -88,23 +91,23 @@ impl Identity {
             };
         }
         // A common name has at most 64 characters.
-        self.sign(host.get(..64).unwrap_or(host), key, HOST_DAYS, Some(alternatives))
+        Ok(Identity { chain: self.sign(host.get(..64).unwrap_or(host), &key, HOST_DAYS, Some(alternatives))?, key })
     }
 
-    /// Signs a certificate that is valid only for a client.
-    pub fn issue_for_client(&self, name: &str, key: PKey<Private>, days: u32) -> Result<Identity, ErrorStack> {
+    /// Signs a certificate that is valid only for a client, and returns its chain.
+    pub fn issue_for_client(&self, name: &str, key: &PKey<impl HasPublic>, days: u32) -> Result<Vec<X509>, ErrorStack> {
         self.sign(name, key, days, None)
     }
 
     fn sign(
         &self,
         name: &str,
-        key: PKey<Private>,
+        key: &PKey<impl HasPublic>,
         days: u32,
         hosts: Option<SubjectAlternativeName>,
-    ) -> Result<Identity, ErrorStack> {
+    ) -> Result<Vec<X509>, ErrorStack> {
         let (issuer, name) = (&self.chain[0], subject(name)?);
-        let mut builder = begin_certificate(&name, &key, days)?;
+        let mut builder = begin_certificate(&name, key, days)?;
         if let Some(end) = self.end_within(days) {
             builder.set_not_after(end)?;
         }
@@ -128,7 +131,7 @@ impl Identity {
         let digest = if self.key.id() == Id::ED25519 { MessageDigest::null() } else { MessageDigest::sha256() };
         builder.sign(&self.key, digest)?;
         let intermediates = self.chain.iter().filter(|it| it.issued(it) != X509VerifyResult::OK).cloned();
-        Ok(Identity { chain: std::iter::once(builder.build()).chain(intermediates).collect(), key })
+        Ok(std::iter::once(builder.build()).chain(intermediates).collect())
     }
 
     /// The end of this CA or of one above it, if that comes before the usual end of a new certificate.
@@ -168,6 +171,39 @@ impl Identity {
         let of_clients = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
         let of_clients = of_clients.map_err(|why| why.to_string())?;
         of_clients.verify_client_cert(&chain[0], &chain[1..], now).map(drop).map_err(describe_refusal)
+    }
+}
+
+/// A certificate signing request. Only its key and its common name count, so a device cannot ask for further rights.
+pub(super) struct SigningRequest {
+    pub key: PKey<Public>,
+    pub common_name: Option<String>,
+    pub pem: Vec<u8>,
+}
+
+impl SigningRequest {
+    pub fn read(path: &Path) -> Result<SigningRequest, String> {
+        let shown = path.display();
+        let text = text_file::read(path, Comments::Lines).map_err(|why| format!("{shown} cannot be read: {why}"))?;
+        let invalid = |_| format!("{shown} has no certificate signing request in PEM format");
+        let request = X509Req::from_pem(text.as_bytes()).map_err(invalid)?;
+        let key = request.public_key().map_err(invalid)?;
+        if !request.verify(&key).unwrap_or(false) {
+            return Err(format!("{shown} is not signed by its own key"));
+        } else if key.security_bits() < KEY_STRENGTH_MIN {
+            return Err(format!("{shown} has a weak key. Use P-256, or RSA with at least 2048 bits"));
+        }
+        let common_name = request.subject_name().entries_by_nid(Nid::COMMONNAME).next();
+        let common_name = common_name.and_then(|it| String::from_utf8(it.data().as_slice().to_vec()).ok());
+        Ok(SigningRequest { key, common_name, pem: request.to_pem().map_err(invalid)? })
+    }
+
+    /// True if that file begins with a certificate for this key that has not ended.
+    pub fn is_granted_by(&self, certfile: &Path) -> bool {
+        net::tls::pem::read_certificates(certfile).is_ok_and(|chain| {
+            chain[0].public_key().is_ok_and(|key| key.public_eq(&self.key))
+                && Asn1Time::days_from_now(0).is_ok_and(|now| chain[0].not_after() > now)
+        })
     }
 }
 
@@ -215,7 +251,7 @@ fn subject(common_name: &str) -> Result<X509Name, ErrorStack> {
     Ok(name.build())
 }
 
-fn begin_certificate(name: &X509NameRef, key: &PKey<Private>, days: u32) -> Result<X509Builder, ErrorStack> {
+fn begin_certificate(name: &X509NameRef, key: &PKey<impl HasPublic>, days: u32) -> Result<X509Builder, ErrorStack> {
     let serial = BigNum::from_slice(&platform::random::bytes::<16>())?.to_asn1_integer()?;
     // The validity starts one day early, for hosts whose clock is behind.
     let start = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(Duration::from_secs(86_400));

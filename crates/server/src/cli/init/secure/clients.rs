@@ -9,7 +9,7 @@ use std::path::Path;
 use config::text_file::{self, Comments};
 use net::tls::installation::KeyKind;
 
-use super::certificates::{HOST_DAYS, Identity, as_pem, new_key};
+use super::certificates::{HOST_DAYS, Identity, SigningRequest, as_pem, new_key};
 use super::files::{self, NewFile};
 use super::options::split_words;
 use super::report::quoted;
@@ -35,11 +35,18 @@ const SETTINGS: [&str; 4] =
 pub(in crate::cli) fn issue(words: &[String]) -> Result<String, String> {
     let refused = |why: String| format!("{why}. Nothing was done.");
     let (plain, options) =
-        split_words("cert issue", words, &["--renew", "--rsa"], &["--names", "--days", "--cacert", "--cakey"])
+        split_words("cert issue", words, &["--renew", "--rsa"], &["--names", "--days", "--cacert", "--cakey", "--csr"])
             .map_err(refused)?;
     let (dir, given) =
         plain.split_first().ok_or_else(|| refused("Name a directory and the clients: DIR pump-7".into()))?;
-    let (names, head) = read_names(given, options.get("--names").copied()).map_err(refused)?;
+    let request =
+        options.get("--csr").map(|file| SigningRequest::read(Path::new(file))).transpose().map_err(refused)?;
+    let requested = request.as_ref().and_then(|it| it.common_name.as_deref()).filter(|_| given.is_empty());
+    let (names, head) =
+        read_names(&[given, requested.as_slice()].concat(), options.get("--names").copied()).map_err(refused)?;
+    if request.is_some() && names.len() > 1 {
+        return Err(refused("--csr is for one client".into()));
+    }
     let dir = Path::new(dir);
     let read_days = |text: &str| match text.parse() {
         Ok(days) => Ok(days),
@@ -66,16 +73,27 @@ pub(in crate::cli) fn issue(words: &[String]) -> Result<String, String> {
         if done % 500 == 499 && io::stderr().is_terminal() {
             eprintln!("{} of {} certificates", done + 1, wanted.len());
         }
-        let issued = new_key(kind).and_then(|key| authority.issue_for_client(name, key, days));
-        let issued = issued.map_err(|why| format!("No certificate can be made for {name}: {why}"))?;
-        NewFile::private(&format!("{FOLDER}/{name}.key"), issued.key_as_pem()).replace_with_backup(dir)?;
-        NewFile::public(&certfile(name), as_pem(&issued.chain)).replace_with_backup(dir)?;
+        let failure = |why| format!("No certificate can be made for {name}: {why}");
+        let (chain, source) = if let Some(SigningRequest { key, pem, .. }) = &request {
+            (authority.issue_for_client(name, key, days), NewFile::public(&file_of(name, "csr"), pem.clone()))
+        } else {
+            let key = new_key(kind).map_err(failure)?;
+            let pem = key.private_key_to_pem_pkcs8().map_err(failure)?;
+            (authority.issue_for_client(name, &key, days), NewFile::private(&file_of(name, "key"), pem))
+        };
+        let chain = chain.map_err(failure)?;
+        source.replace_with_backup(dir)?;
+        NewFile::public(&file_of(name, "pem"), as_pem(&chain)).replace_with_backup(dir)?;
     }
     let (issued, kept, folder) = (wanted.len(), names.len() - wanted.len(), dir.join(FOLDER));
-    let mut lines = vec![format!("Issued {issued} in {}, as NAME.pem and NAME.key.", folder.display())];
-    lines.extend(
-        (kept > 0).then(|| format!("Kept {kept} that are valid. --renew replaces them, and the old ones stay valid.")),
-    );
+    let mut lines = vec![match (&request, &wanted[..]) {
+        (Some(_), [name]) => format!("Issued {} for the name {name}.", dir.join(file_of(name, "pem")).display()),
+        (Some(_), _) => return Err(refused("That name has a valid certificate. --renew replaces it".into())),
+        (None, _) => format!("Issued {issued} in {}, as NAME.pem and NAME.key.", folder.display()),
+    }];
+    lines.extend((kept > 0).then(|| {
+        format!("Kept {kept} that are valid. --renew replaces them, and the old ones stay valid until `cert revoke`.")
+    }));
     lines.extend(head.map(|name| format!("Left out the head line `{name}`. If it is a client, name it behind DIR.")));
     if is_private {
         lines.extend(install_authority(dir, &state, &authority, is_first)?);
@@ -84,11 +102,13 @@ pub(in crate::cli) fn issue(words: &[String]) -> Result<String, String> {
 }
 
 fn has_valid_files(dir: &Path, name: &str) -> bool {
-    Identity::read(&dir.join(certfile(name)), &dir.join(format!("{FOLDER}/{name}.key"))).is_ok()
+    let [certfile, keyfile, request] = ["pem", "key", "csr"].map(|ending| dir.join(file_of(name, ending)));
+    Identity::read(&certfile, &keyfile).is_ok()
+        || SigningRequest::read(&request).is_ok_and(|it| it.is_granted_by(&certfile))
 }
 
-fn certfile(name: &str) -> String {
-    format!("{FOLDER}/{name}.pem")
+fn file_of(name: &str, ending: &str) -> String {
+    format!("{FOLDER}/{name}.{ending}")
 }
 
 /// True for the title of a column, such as `device_id` or `Serial number`.
