@@ -87,21 +87,16 @@ fn the_devices_of_a_dead_node_are_offline_unless_they_have_moved() {
 }
 
 #[test]
-fn a_record_that_a_fast_clock_has_made_too_late_is_corrected() {
-    let [mut fast, mut other] = [Node::new(), Node::new()];
-    std::os::unix::fs::symlink("30", fast.root.join("clock")).unwrap();
-    fast.preload("wrong_clock");
-    fast.env("WRONG_CLOCK", &fast.root.join("clock").to_string_lossy());
-    [&fast, &other].iter().for_each(|node| node.set("broker.last_seen", "30d"));
-    fast.start().join(other.start());
-    let ids = Vec::from_iter((0..10).map(|number| format!("d{number}")));
-    let _moved = Vec::from_iter(ids.iter().map(|id| {
-        fast.client(id).close();
-        other.client(id)
-    }));
-    for node in [&fast, &other] {
-        becomes(node, "", &Vec::from_iter(ids.iter().map(|id| format!("{id}=online"))).join(" "));
-    }
+fn a_later_write_of_another_node_that_is_wrong_is_corrected() {
+    let nodes = recording(2, "30d");
+    let _first = nodes[0].client("first");
+    ctl(&nodes[1], "retainer clean $SYS/devices/# --yes").ok();
+    becomes(&nodes[1], "", "first=online");
+    // The sweep after the join is over, so only the check after the connect can find this one.
+    let _second = nodes[0].client("second");
+    becomes(&nodes[1], "", "first=online second=online");
+    ctl(&nodes[1], "retainer clean $SYS/devices/second --yes").ok();
+    becomes(&nodes[1], "", "first=online second=online");
 }
 
 #[test]
@@ -115,15 +110,24 @@ fn nobody_forges_a_record_and_a_tenant_sees_only_its_own() {
     [("acme", "ann"), ("acme", "idle"), ("bolt", "bob")].iter().for_each(|(tenant, name)| add_user(node, tenant, name));
     add_platform_user(node, "root");
     ctl(node, "users superuser root on").ok();
-    let [mut ann, _bob, mut root] = [("ann", "pump"), ("bob", "mill"), ("root", "root")].map(|(user, id)| device(node, user, id).open());
-    for (client, topic) in [(&mut local, "$SYS/devices/x"), (&mut ann, "$SYS/devices/x"), (&mut root, "$tenants/acme/$SYS/devices/x")] {
+    let [mut ann, _bob, mut root] =
+        [("ann", "pump"), ("bob", "mill"), ("root", "root")].map(|(user, id)| device(node, user, id).open());
+    for (client, topic) in
+        [(&mut local, "$SYS/devices/x"), (&mut ann, "$SYS/devices/x"), (&mut root, "$tenants/acme/$SYS/devices/x")]
+    {
         for topic in [topic.to_owned(), format!("$delayed/1/{topic}")] {
             assert_eq!(client.publish_with(&topic, "{}", 1, true, vec![]), 0x87, "{topic}");
         }
     }
     drop(device(node, "root", "heir").will("$SYS/devices/x", "{}", 1, true).attempt());
     let key = add_api_key(node, "acme", "app", "operator");
-    let forged = send(node, API, &key, "POST /api/v4/mqtt/publish", r#"{"topic": "$SYS/devices/x", "payload": "{}", "retain": true}"#);
+    let forged = send(
+        node,
+        API,
+        &key,
+        "POST /api/v4/mqtt/publish",
+        r#"{"topic": "$SYS/devices/x", "payload": "{}", "retain": true}"#,
+    );
     assert_ne!(forged.json()["code"], 0);
 
     ann.subscribe("$SYS/devices/#", 1);

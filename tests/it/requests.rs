@@ -75,8 +75,8 @@ fn an_old_device_is_matched_by_a_field_or_by_its_topic() {
 #[test]
 fn the_status_tells_why_there_is_no_answer_and_a_sleeping_device_gets_no_stale_command() {
     let mut node = Node::new();
-    node.set("management.listener.http.max_clients", "4");
-    node.set("dashboard.listener.http.max_clients", "4");
+    node.env("EMQX_MANAGEMENT__LISTENER__HTTP__MAX_CLIENTS", "4");
+    node.env("EMQX_DASHBOARD__LISTENER__HTTP__MAX_CLIENTS", "4");
     let node = &*node.start();
     assert_eq!(ask(node, json!({"topic": "cmd"})).status, 404);
     node.flockmq(&["request", "cmd", "x"]).fails();

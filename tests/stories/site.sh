@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a site and a centre of three nodes. The uplink is cut, the site loses power, and a node of the centre is killed.
-# Takes: 90 s
+# Takes: 25 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 [[ -d /usr/lib/postgresql ]] || skip "needs PostgreSQL"

@@ -27,8 +27,7 @@ const YES: Parameter = flag("yes", "allow the losses that a refusal or a dry run
 const TENANT: Parameter = option("tenant", "NAME", "act inside this tenant").not_empty();
 
 /// The groups whose commands can act inside a tenant.
-const WITH_TENANT: &str =
-    "users user clientid acl banned admins mgmt clients sessions queues streams schemas subscriptions retainer";
+const WITH_TENANT: &str = "users user clientid acl banned admins mgmt clients sessions queues streams schemas subscriptions retainer devices request cert";
 /// The ids of literal words, by their position.
 const POSITIONS: [&str; 8] = ["0", "1", "2", "3", "4", "5", "6", "7"];
 

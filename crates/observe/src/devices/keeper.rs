@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use broker::{ConnectionEndCause, Event, EventKind, Selector, SelectorScope};
 use mqtt::{Epoch, Message, tenant};
-use node::{Busy, FullQueuePolicy, LifecyclePhase, Node, NodeEvent, Observer, ShardView};
+use node::{Busy, FullQueuePolicy, LifecyclePhase, Node, NodeEvent, Observer, ObserverHandle, ShardView};
 use parking_lot::Mutex;
 use platform::Clock;
 use tokio::sync::Notify;
@@ -127,6 +127,19 @@ impl Observer for Recorder {
     }
 }
 
+/// A stop ends this task before the connections. So the recorder stays unless the setting has changed.
+struct Recording<'a>(Option<ObserverHandle<Recorder>>, &'a Node);
+
+impl Drop for Recording<'_> {
+    fn drop(&mut self) {
+        self.0
+            .take()
+            .filter(|_| self.1.phase() == LifecyclePhase::Stopping)
+            .into_iter()
+            .for_each(ObserverHandle::detach);
+    }
+}
+
 struct Keeper {
     node: Arc<Node>,
     members_changed: Arc<Notify>,
@@ -138,7 +151,8 @@ struct Keeper {
 impl Keeper {
     async fn run(self) {
         let (node, rechecks) = (self.node.clone(), self.rechecks.clone());
-        let _recorder = self.node.add_observer(Recorder { node, rechecks, records: VecDeque::new(), seen: Vec::new() });
+        let recorder = Recorder { node, rechecks, records: VecDeque::new(), seen: Vec::new() };
+        let _recording = Recording(Some(self.node.add_observer(recorder)), &self.node);
         let recheck = async {
             let mut waiting = VecDeque::from(vec![Vec::new(); RECHECK_TICKS]);
             loop {
