@@ -130,6 +130,15 @@ fn nobody_forges_a_record_and_a_tenant_sees_only_its_own() {
     );
     assert_ne!(forged.json()["code"], 0);
 
+    // The ACL is not asked about `$SYS` for this filter.
+    ann.subscribe("+/devices/+", 1);
+    device(node, "ann", "brief").open().close();
+    until("it has left", || states(node, "--tenant acme --offline 0") == "brief=normal");
+    ann.publish("own/devices/x", "{}", 0);
+    assert_eq!(next_record(&mut ann).0, "own/devices/x");
+    ctl(node, "retainer clean $tenants/acme/# --yes").ok();
+    assert_eq!(states(node, "--tenant acme --offline 0"), "brief=normal");
+    ctl(node, "retainer clean $tenants/acme/$SYS/devices/brief").ok();
     ann.subscribe("$SYS/devices/#", 1);
     assert_eq!(next_record(&mut ann).0, "$SYS/devices/pump");
     let listed = send(node, API, &key, "GET /api/v4/devices", "").json();

@@ -25,7 +25,8 @@ fn add_rule(node: &Node, receiver: &Receiver, is_enabled: bool, params: Value) {
     let mut all = json!({"$resource": "app", "body": "${record_id} ${clientid} ${timestamp} ${payload}"});
     params.as_object().into_iter().flatten().for_each(|(name, value)| all[name] = value.clone());
     let actions = [json!({"name": "data_to_webserver", "params": all})];
-    let rule = json!({"id": "r", "rawsql": "SELECT * FROM \"dev/+/reading\"", "actions": actions, "enabled": is_enabled});
+    let rule =
+        json!({"id": "r", "rawsql": "SELECT * FROM \"dev/+/reading\"", "actions": actions, "enabled": is_enabled});
     let answer = platform(node, "POST /api/v4/rules", &rule.to_string());
     assert_eq!(answer["code"], 0, "{answer}");
 }
@@ -36,14 +37,17 @@ fn rows(receiver: &Receiver, count: usize) -> Vec<Vec<String>> {
 }
 
 fn stored(node: &Node) -> Vec<Value> {
-    serde_json::from_value(platform(node, "GET /api/v4/streams/meters/messages", "")["data"]["messages"].take()).unwrap()
+    serde_json::from_value(platform(node, "GET /api/v4/streams/meters/messages", "")["data"]["messages"].take())
+        .unwrap()
 }
 
 #[test]
 fn a_replay_has_the_stored_publisher_and_time_and_the_same_ids_each_time() {
     let (node, receiver) = (&with_stream(1, |_| ())[0], Receiver::start());
     let mut pump = node.client("pump");
-    for (topic, payload) in [("dev/7/reading", "1"), ("dev/7/other", "x"), ("dev/7/reading", "1"), ("dev/7/reading", "3")] {
+    for (topic, payload) in
+        [("dev/7/reading", "1"), ("dev/7/other", "x"), ("dev/7/reading", "1"), ("dev/7/reading", "3")]
+    {
         pump.publish(topic, payload, 1);
     }
     add_rule(node, &receiver, false, json!({}));
@@ -53,13 +57,27 @@ fn a_replay_has_the_stored_publisher_and_time_and_the_same_ids_each_time() {
     ctl(node, "rules replay r --stream meters --from now --until -1h").fails();
     ctl(node, "rules replay r --stream meters").has("on 3 messages").ok();
     let (first, stored) = (rows(&receiver, 3), stored(node));
-    let expected = [(0, "1"), (2, "1"), (3, "3")].map(|(at, payload)| format!("pump {} {payload}", stored[at]["publish_at"]));
+    let expected =
+        [(0, "1"), (2, "1"), (3, "3")].map(|(at, payload)| format!("pump {} {payload}", stored[at]["publish_at"]));
     assert_eq!(Vec::from_iter(first.iter().map(|it| it[1..].join(" "))), expected);
     assert_eq!(BTreeSet::from_iter(first.iter().map(|it| &it[0])).len(), 3);
 
     let (from, until) = (&stored[1]["ts"], &stored[3]["ts"]);
     ctl(node, &format!("rules replay r --stream meters --from {from} --until {until}")).has("on 1 messages").ok();
     assert_eq!(rows(&receiver, 4)[3..], first[1..2]);
+
+    ["rules delete r --yes", "resources delete app"].iter().for_each(|line| _ = ctl(node, line).ok());
+    add_rule(node, &receiver, false, json!({}));
+    ctl(node, "rules replay r").has("no replay").fails();
+    ctl(node, "rules replay r --stream meters").ok();
+    assert_eq!(
+        rows(&receiver, 7)[rows(&receiver, 7).len() - 3..],
+        first,
+        "a rule that is created again has the same ids"
+    );
+    let failing = json!({"rawsql": "SELECT *, json_decode(topic) AS x FROM \"dev/+/reading\""});
+    assert_eq!(platform(node, "PUT /api/v4/rules/r", &failing.to_string())["code"], 0);
+    ctl(node, "rules replay r --stream meters").has("failed on 3 of 3").fails();
 }
 
 #[test]
@@ -73,15 +91,18 @@ fn a_replay_waits_at_a_full_buffer_and_goes_on_without_its_node() {
     let progress = |node: &Node| platform(node, "GET /api/v4/rules/r/replay", "")["data"]["progress"].take();
     assert_eq!(begin(&nodes[0]), 0);
     assert_ne!(begin(&nodes[0]), 0);
-    until("the buffer is full", || pump.publish_with("dev/7/reading", "probe", 1, false, vec![]) != 0 || {
-        let sent = platform(&nodes[1], "GET /api/v4/rules/r", "")["data"]["metrics"].take();
-        sent.as_array().unwrap().iter().filter_map(|it| it["matched"].as_u64()).sum::<u64>() > 20
+    until("the buffer is full", || {
+        pump.publish_with("dev/7/reading", "probe", 1, false, vec![]) != 0 || {
+            let sent = platform(&nodes[1], "GET /api/v4/rules/r", "")["data"]["metrics"].take();
+            sent.as_array().unwrap().iter().filter_map(|it| it["matched"].as_u64()).sum::<u64>() > 20
+        }
     });
     assert_eq!(progress(&nodes[1])["has_ended"], false);
     nodes[0].kill();
     receiver.answer_with(200);
     ctl(&nodes[1], "rules replay r").has(&format!("on {count} messages")).ok();
-    let distinct = |part: usize| BTreeSet::from_iter(rows(&receiver, 0).into_iter().map(|mut it| it.remove(part))).len();
+    let distinct =
+        |part: usize| BTreeSet::from_iter(rows(&receiver, 0).into_iter().map(|mut it| it.remove(part))).len();
     until("all have arrived", || distinct(3) == count);
     assert_eq!(distinct(0), count, "a repeated message has the same id");
     ctl(&nodes[1], "rules replay r --cancel").ok();
@@ -97,7 +118,13 @@ fn the_centre_believes_only_a_site_about_the_origin_of_a_message() {
     }
     assert_eq!(centre.connect("hall-8").login("rogue", "secret").refused(), 0x87);
     let origin = |text: &str| vec![(prop::USER, prop::pair("flockmq-origin", text))];
-    centre.connect("rogue").login("rogue", "secret").open().publish_with("dev/7/reading", "a", 1, false, origin("5 01 victim"));
+    centre.connect("rogue").login("rogue", "secret").open().publish_with(
+        "dev/7/reading",
+        "a",
+        1,
+        false,
+        origin("5 01 victim"),
+    );
     assert_eq!(rows(&receiver, 1)[0][1], "rogue");
 
     let mut by_hand = centre.connect("hall-7").login("hall-7", "secret").open();

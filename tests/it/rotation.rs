@@ -44,7 +44,7 @@ fn a_revoked_key_stays_out_of_all_nodes_and_the_next_certificate_gets_the_sessio
     crate::revocation::join(&folder, "chain.pem", &["ca.pem", "old.pem"]);
     crate::revocation::join(&folder, "both.pem", &["new.pem", "old.pem"]);
     let revoke = |file: &str| first.flockmq(&["cert", "revoke", folder.join(file).to_str().unwrap()]);
-    for unusable in ["old.key", "both.pem", "absent.pem"] {
+    for unusable in ["old.key", "ca.pem", "both.pem", "absent.pem"] {
         revoke(unusable).has("Nothing is revoked").fails();
     }
     revoke("chain.pem").has("Revoked the key of CN=old").ok();
@@ -106,7 +106,10 @@ fn an_old_password_counts_for_its_time_or_until_the_next_change() {
     let users = |node: &Node, words: &str| node.flockmq(&Vec::from_iter(["users"].into_iter().chain(words.split(' '))));
     let admits = |node: &Node, password: &str| node.connect("pump").login("pump", password).attempt().is_some();
     users(&node, "add pump first").ok();
-    users(&node, "update pump second --keep-old 7d").ok();
+    users(&node, "update pump second --keep-old 7").has("needs a unit").fails();
+    for _ in 0..2 {
+        users(&node, "update pump second --keep-old 7d").ok();
+    }
     users(&node, "superuser pump on").ok();
     users(&node, "list").has("OLD_PASSWORD_ENDS_AT").ok();
     node.stop();
@@ -120,7 +123,13 @@ fn an_old_password_counts_for_its_time_or_until_the_next_change() {
     assert_eq!(["second", &third, "fourth"].map(|it| admits(&node, it)), [false, true, true]);
     users(&node, "update pump fifth").ok();
     assert_eq!([&third, "fourth", "fifth"].map(|it| admits(&node, it)), [false, false, true]);
-    users(&node, "update pump sixth --keep-old 1").ok();
-    until("the old password ends", || !admits(&node, "fifth"));
+    let manifest = node.root.join("users.yaml");
+    std::fs::write(&manifest, "users: [{username: pump, password: applied, keep_old: 1h}]").unwrap();
+    for _ in 0..2 {
+        node.flockmq(&["apply", manifest.to_str().unwrap()]).ok();
+        assert_eq!(["fifth", "applied"].map(|it| admits(&node, it)), [true, true]);
+    }
+    users(&node, "update pump sixth --keep-old 1s").ok();
+    until("the old password ends", || !admits(&node, "applied"));
     assert!(admits(&node, "sixth"));
 }

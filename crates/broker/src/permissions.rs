@@ -14,6 +14,7 @@ use model::access::{
 use model::{Settings, Stats};
 use mqtt::{Now, QoS};
 
+use crate::Directory;
 use crate::clients::client::Client;
 use crate::clients::will::{Will, WillPermission};
 
@@ -24,6 +25,8 @@ const RECHECKED_AT_ONCE: u32 = 1024;
 pub(crate) struct Permissions {
     rules: Box<dyn Access>,
     cache: Option<AclCacheRules>,
+    /// See [`Settings::records_devices`].
+    records_devices: bool,
     /// The version of the rules against which all subscriptions were last checked.
     rechecked: Option<u32>,
     /// The client slots that the running re-check of subscriptions has not reached yet.
@@ -31,8 +34,9 @@ pub(crate) struct Permissions {
 }
 
 impl Permissions {
-    pub(crate) fn new(rules: Box<dyn Access>, cache: Option<AclCacheRules>) -> Permissions {
-        Permissions { rules, cache, rechecked: None, unchecked: 0..0 }
+    pub(crate) fn new(rules: Box<dyn Access>, settings: &Settings) -> Permissions {
+        let Settings { acl_cache: cache, records_devices, .. } = *settings;
+        Permissions { rules, cache, records_devices, rechecked: None, unchecked: 0..0 }
     }
 
     /// Whether a client may do `operation` on a topic or filter, which is named without the mountpoint.
@@ -389,8 +393,12 @@ impl Permissions {
         Some(std::mem::replace(&mut self.unchecked.start, end)..end)
     }
 
-    pub(crate) fn set_cache(&mut self, cache: Option<AclCacheRules>) {
-        self.cache = cache;
+    pub(crate) fn set_settings(&mut self, settings: &Settings, clients: &mut Directory) {
+        self.cache = settings.acl_cache;
+        // Once on, it stays: records may still be retained or queued.
+        if settings.records_devices && !std::mem::replace(&mut self.records_devices, true) {
+            clients.iter_mut().for_each(|client| client.verdicts.reads_all = false);
+        }
     }
 
     pub(crate) fn set_rules(&mut self, rules: Box<dyn Access>) {

@@ -181,7 +181,7 @@ impl Shard {
         let ShardConfig { destination, node_key, seed, settings, access } = config;
         let mut rng = Rng::new(seed);
         Shard {
-            permissions: Permissions::new(access, settings.acl_cache),
+            permissions: Permissions::new(access, &settings),
             clients: Directory::new(rng.next_u64()),
             subscriptions: Subscriptions::new(destination, node_key, rng.next_u64(), seed, (&settings).into()),
             targets: ShardTargetCache::new(),
@@ -219,7 +219,7 @@ impl Shard {
     /// Applies new settings from now on.
     pub fn set_settings(&mut self, settings: Settings) {
         self.subscriptions.set_rules((&settings).into());
-        self.permissions.set_cache(settings.acl_cache);
+        self.permissions.set_settings(&settings, &mut self.clients);
         self.settings = settings;
     }
 

@@ -97,8 +97,8 @@ impl ResultOrigin<'_> {
     }
 
     #[inline]
-    pub(crate) fn new_record_id(&self, action_id: &str, now: mqtt::Epoch) -> RecordId {
-        self.seed.map_or_else(|| RecordId::next(now), |seed| seed.derive(action_id.as_bytes()))
+    pub(crate) fn new_record_id(&self, place: &str, now: mqtt::Epoch) -> RecordId {
+        self.seed.map_or_else(|| RecordId::next(now), |seed| seed.derive(place.as_bytes()))
     }
 
     /// The tenant of the message, or else of the client.

@@ -32,6 +32,8 @@ pub struct Settings {
     pub acl_cache: Option<AclCacheRules>,
     /// True if waiting messages and wills need the present rights of their publisher (`recheck_publishers`).
     pub rechecks_publishers: bool,
+    /// True if the nodes publish the records of devices (`broker.last_seen`).
+    pub records_devices: bool,
     /// The zones by name, for sessions that are restored from disk or arrive from another node without a connection.
     pub zones: Zones,
 }
@@ -52,6 +54,7 @@ impl Settings {
             clears_unseen: retainer.enabled && retainer.stop_publish_clear_msg,
             acl_cache: access.acl_cache,
             rechecks_publishers: access.rechecks_publishers,
+            records_devices: broker.last_seen.is_some(),
             zones: Zones::new(),
         }
     }

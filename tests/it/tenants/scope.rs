@@ -181,6 +181,7 @@ fn body_for(method: &str, path: &str, name: &str) -> Value {
         () if has("tree/delete") => json!({"topic": format!("{name}/#"), "dry_run": false}),
         () if has("watches") => json!({"topic": name}),
         () if has("kickout") => json!(name),
+        () if has("mqtt/request") => json!({"topic": name, "payload": "asked", "timeout": "1s"}),
         () if has("publish") => json!({"topic": name, "payload": "changed", "retain": true}),
         () if has("subscribe") && is_v5 => json!({"topic": name}),
         () if has("subscribe") => json!({"clientid": name, "topic": name}),
@@ -234,7 +235,11 @@ fn no_route_shows_or_changes_the_data_of_others() {
                 let Answer { status, body, .. } =
                     caller.send(&request, if *is_open { body_for(method, path, name) } else { Value::Null });
                 assert!(!body.contains("MARKED") && !body.contains(&STANDARD.encode("MARKED")), "{request}: {body}");
-                assert!(!body.contains("$tenants/acme") && status < 500, "{request}: {status} {body}");
+                let is_unanswered = status == 504 && path.ends_with("mqtt/request");
+                assert!(
+                    !body.contains("$tenants/acme") && (status < 500 || is_unanswered),
+                    "{request}: {status} {body}"
+                );
                 assert!(method != "GET" || name.contains("bolt") || !body.contains("bolt"), "{request}: {body}");
                 let is_closed = status == 403
                     || body.contains("API_KEY_NOT_ALLOW")

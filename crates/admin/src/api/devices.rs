@@ -33,6 +33,8 @@ enum Device<'a> {
     },
     NeverSeenUser {
         username: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        tenant: Option<String>,
     },
 }
 
@@ -101,7 +103,7 @@ async fn never_seen(admin: &Admin, request: &Request) -> Vec<Device<'static>> {
             let stored = (kind, tenant::stored_name(user.tenant(), name).into_owned());
             found.extend((!seen.contains(&stored)).then(|| match kind {
                 Kind::ClientId => Device::NeverSeenClient { clientid: request.namespace.show(&stored.1) },
-                _ => Device::NeverSeenUser { username: name.to_owned() },
+                _ => Device::NeverSeenUser { username: name.to_owned(), tenant: user.tenant().map(str::to_owned) },
             }));
         }
     }

@@ -17,6 +17,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct NewReplay {
+    #[serde(default)]
     stream: String,
     /// A time, or an age such as `-1h`. Without them, the whole stream is read.
     from: Option<String>,
@@ -38,6 +39,9 @@ fn find(admin: &Admin, request: &Request) -> Result<ReplayJson> {
 
 async fn begin(admin: &Admin, request: Request) -> Result<Answer> {
     let NewReplay { stream, from, until } = request.body()?;
+    if stream.is_empty() {
+        return Err(Refusal::bad_parameter("a replay needs the name of a stream"));
+    }
     let read = |name: &str, text: Option<String>| {
         let start = text.map(|text| parse_start(&text, platform::format::now())).transpose();
         start.map_err(|cause| Refusal::bad_parameter(format!("{name}: {cause}")))

@@ -60,7 +60,7 @@ async fn ask(admin: &Admin, request: Request) -> Result<Answer> {
     answer_of_device(admin, &request).await.or_else(|refusal| {
         Ok(Answer::File(match refusal.error.as_str() {
             "no_subscriber" => refusal_response(StatusCode::NOT_FOUND, &refusal),
-            "no_answer" => refusal_response(StatusCode::GATEWAY_TIMEOUT, &refusal),
+            "timed_out" => refusal_response(StatusCode::GATEWAY_TIMEOUT, &refusal),
             "busy" | "quota_exceeded" => refusal_response(StatusCode::TOO_MANY_REQUESTS, &refusal),
             "not_joined" => refusal_response(StatusCode::SERVICE_UNAVAILABLE, &refusal),
             _ => strict_response(&refusal),
@@ -89,7 +89,7 @@ async fn answer_of_device(admin: &Admin, request: &Request) -> Result<Answer> {
     };
     let answer = tokio::time::timeout(timeout, exchange).await.map_err(|_| {
         let text = format!("no answer has come within {} s. The device may have got the request", timeout.as_secs());
-        Refusal::new(Code::Unknown, "no_answer", text)
+        Refusal::new(Code::Unknown, "timed_out", text)
     })??;
     Answer::data(&MessageFormat::new(&request.namespace, Some("plain"))?.show_stored(answer.as_bytes())?)
 }

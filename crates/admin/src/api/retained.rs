@@ -1,6 +1,7 @@
 //! Retained messages.
 
 use base64::Engine;
+use broker::device_records::is_record_topic;
 use broker::retained::RetainedSearch;
 use management::access::majority::await_earlier_changes;
 use management::queue_view::message::properties_json;
@@ -124,7 +125,8 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     if is_by_filter {
         losses::require_quorum(node).await?;
     }
-    let topics = match filter {
+    let names_records = filter.as_ref().is_some_and(|filter| filter.contains("$SYS/"));
+    let mut topics = match filter {
         None if request.namespace.is_platform() => topics_from(node, 0, usize::MAX).await,
         None => matching_topics(node, &request.namespace, "#", usize::MAX).await,
         Some(filter) if !mqtt::topic::valid_filter(&filter, None) => {
@@ -132,6 +134,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
         }
         Some(filter) => matching_topics(node, &request.namespace, &filter, usize::MAX).await,
     };
+    topics.retain(|topic| names_records || !is_record_topic(topic));
     if is_by_filter {
         let count = topics.iter().filter(|topic| losses::is_user_topic(topic)).count();
         Losses::default().and_retained(count as u64).allow(request.consent)?;

@@ -18,7 +18,7 @@ pub(super) const COMMANDS: &[Command] = &[
             flag("never", "the built-in users that have not been seen"),
         ])
         .list("devices")
-        .columns("clientid online since reason username address node cert_ends_at"),
+        .columns("clientid online since reason username address node cert_ends_at tenant"),
     command("devices show <ClientId>", "Show when a device was last seen").get("devices/{ClientId}").columns("*"),
     command("request <Topic> <Payload>", "Publish a request, and print the answer of the device")
         .options(&[
@@ -57,6 +57,10 @@ fn revoke(call: &mut CommandCall<'_>) -> Outcome {
         .as_deref()
         .map(str::to_owned)
         .ok_or_else(|| unusable(format!("the key in {file} cannot be read")))?;
+    if net::tls::pem::is_authority(own) {
+        let text = format!("{file} is of an authority. If a client shows it: flockmq banned add certificate {key}");
+        return Err(unusable(text));
+    }
     let (subject, (path, body)) = (names.subject.unwrap_or_default(), call.request()?);
     let mut body = body.unwrap_or_default();
     (body["who"], body["reason"]) = (key.as_str().into(), subject.as_str().into());

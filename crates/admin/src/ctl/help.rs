@@ -13,9 +13,9 @@ use super::parser::Parser;
 const SUBJECTS: &[(&str, &str)] = &[
     ("Run a node", "run start stop restart status ping pid init check_conf cert"),
     ("Cluster in files", "apply dump"),
-    ("Settings, backups", "conf listeners plugins modules pem_cache data"),
+    ("Settings, backups", "conf listeners plugins modules pem_cache backup data"),
     ("Cluster", "cluster durable rebalance eviction"),
-    ("Clients", "clients sessions subscriptions routes topics"),
+    ("Clients", "clients devices request sessions subscriptions routes topics"),
     ("Messages", "streams queues schemas retainer"),
     ("Logins and rights", "users clientid acl banned tenants security"),
     ("API keys, accounts", "mgmt admins"),
@@ -153,6 +153,7 @@ pub(super) fn next_step(parser: &Parser, group: &str, error: &str) -> Option<Str
             return Some(format!("`flockmq {group} --help` lists its commands."));
         }
         "unknown_group" => "`flockmq --help` lists the commands.",
+        "no_such_stream" => "`flockmq streams list` shows those that exist.",
         "invalid_manifest" => "Nothing has changed.",
         "not_running" => "Start one with `flockmq run`, or name another one with --server URL.",
         "permission_denied" => "Run the command as that user, or with --server URL and an API key.",

@@ -48,11 +48,17 @@ fn replay(call: &mut CommandCall<'_>) -> Outcome {
         }
         std::thread::sleep(POLL);
     };
-    let Progress { messages, next, has_gap, error, .. } = &state.progress;
+    let Progress { messages, failed, next, has_gap, error, .. } = &state.progress;
     if let Some(why) = error {
         let text = format!("The replay has ended at {} after {messages} messages: {why}", local_time(next / 1_000));
         return Err(Failure::new("failed", escape_control_characters(&text)));
     }
-    let gap = if *has_gap { "The stream no longer has all messages of that time.\n" } else { "" };
+    let gap = if *has_gap { "The stream began later, or has dropped messages of that time.\n" } else { "" };
+    if *failed > 0 {
+        let text = format!(
+            "The rule has failed on {failed} of {messages} messages. `flockmq rules show` has its errors. {gap}"
+        );
+        return Err(Failure::new("failed", text.trim_end().to_owned()));
+    }
     call.print(&state, format!("The rule has run on {messages} messages. Its buffers send the records.\n{gap}"))
 }

@@ -27,8 +27,7 @@ const GROUP: Parameter = option("group", "GROUP", "among the users of a zone's u
 const PLATFORM: Parameter =
     flag("platform", "the client may use the topics of all tenants").field("is_platform").excludes("tenant");
 const NEW_PASSWORD: Parameter = argument("NewPassword").field("password");
-const KEEP_OLD: Parameter = option("keep-old", "TIME", "the old password counts too for this time, such as 7d")
-    .read(|text| Ok(super::parameter::seconds(text)?.into()));
+const KEEP_OLD: Parameter = option("keep-old", "TIME", "the old password counts too for this time, such as 7d");
 const SUPERUSER: &str = r#"{"is_superuser":true}"#;
 const NO_SUPERUSER: &str = r#"{"is_superuser":false}"#;
 

@@ -3,6 +3,7 @@
 use config::ReadCheck;
 use model::access::cache::{KnownReads, ReadCache};
 use model::access::{AclSubject, Denials, Operation, ReadRules, Verdict};
+use model::device_records;
 use mqtt::{Epoch, QoS};
 
 use super::Permissions;
@@ -38,12 +39,21 @@ impl Permissions {
         let (qos, version) = (QoS::from_bits(qos).unwrap_or_default(), self.rules.version());
         let cached = client.acl_cache.as_ref().and_then(|cache| cache.reading.as_deref());
         let cached = cached.filter(|it| it.version == version);
+        if self.records_devices
+            && client.strip_mountpoint(topic).starts_with(device_records::PREFIX)
+            && has_open_filter(client, subscriptions)
+        {
+            let names_it = |it: &str| client.strip_mountpoint(it).starts_with('$') && mqtt::topic::matches(it, topic);
+            if !client.subscriptions().iter().any(|it| names_it(subscriptions.index.filter(it.filter))) {
+                return Verdict::Deny;
+            }
+        }
         // A restored session has lost the permissions of its login, and the next login may bring a new token. The message is
         // queued then, and checked when it is sent.
         if !client.is_connected() && (client.serial == 0 || client.grant().is_some_and(|grant| grant.acl.is_some()))
             || (cached.is_none() && !self.needs_delivery_checks(client, subscriptions))
         {
-            client.verdicts.reads_all = true;
+            client.verdicts.reads_all = !(self.records_devices && has_open_filter(client, subscriptions));
             return Verdict::Allow;
         }
         let own = client.strip_mountpoint(topic);
@@ -127,4 +137,12 @@ impl Permissions {
             None => self.rules.check_permission(&who, Operation::Receive { qos }, filter) == Verdict::Deny,
         }
     }
+}
+
+/// True for the client of a tenant with a filter that begins with a wildcard. Below the tenant's prefix that also matches the
+/// records of its devices, although the ACL of `$SYS` has not been asked.
+fn has_open_filter(client: &Client, all: &Subscriptions) -> bool {
+    let is_open = |filter: &str| client.strip_mountpoint(filter).starts_with(['+', '#']);
+    mqtt::tenant::is_reserved(&client.id)
+        && client.subscriptions().iter().any(|it| is_open(all.index.filter(it.filter)))
 }

@@ -23,6 +23,8 @@ use crate::record_id::RecordId;
 
 pub(super) struct RunningAction {
     pub id: String,
+    /// Its type and its number among those of the rule. Unlike a generated id, that is the same in a rule that is created again.
+    pub place: String,
     /// False if the action is disabled. The records for a disabled resource wait.
     pub is_enabled: bool,
     /// The compiled action, or the error if this node cannot compile it. In that case every run fails with this error.
@@ -96,7 +98,7 @@ impl RunningAction {
                 self.counters.count(RunOutcome::Queued);
                 return output.send(
                     queue,
-                    Record { fallback: self.fallback_data(run), ..sender::unrendered_record(run, &self.id) },
+                    Record { fallback: self.fallback_data(run), ..sender::unrendered_record(run, &self.place) },
                 );
             }
             self.counters.record_error(&self.id, error);
@@ -141,7 +143,7 @@ impl RunningAction {
             }
             CompiledAction::Send(sender) => {
                 let queue = self.queue.as_ref().ok_or("the action has no buffer")?;
-                let key = sender.render(run, origin.new_record_id(&self.id, *now), scratch)?;
+                let key = sender.render(run, origin.new_record_id(&self.place, *now), scratch)?;
                 if not_utf8::was_replaced(result, scratch) {
                     queue.count_not_utf8();
                 }

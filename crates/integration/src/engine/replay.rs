@@ -53,13 +53,14 @@ impl Replayer {
         }
     }
 
-    /// Runs the rule on the messages of its topics, each with its position, and returns their number. [`Replayer::commit`] has to follow.
-    pub fn evaluate(&mut self, messages: &[(u64, Message)]) -> Result<u64, String> {
+    /// Runs the rule on the messages of its topics, each with its position, and returns their number and that of the failures.
+    /// [`Replayer::commit`] has to follow.
+    pub fn evaluate(&mut self, messages: &[(u64, Message)]) -> Result<(u64, u64), String> {
         let rule = self.engine.rule(&self.rule_id).ok_or("the rule is deleted")?;
         let filters = Vec::from_iter(message_filters(rule.statement.as_ref().ok_or("the rule is invalid")?.topics()));
         let (schemas, settings, now) = (self.memories.schemas.registry(), self.engine.node.settings(), Clock::epoch());
         self.output.replicated.trigger = RecordTrigger::Published(QoS::AtLeastOnce);
-        let mut count = 0;
+        let (mut count, mut failed) = (0, 0);
         for (position, message) in messages {
             let message = &message.view();
             if !filters.iter().any(|filter| topic::matches(filter, message.topic)) {
@@ -79,11 +80,11 @@ impl Replayer {
             let mut input = Input::new(&columns);
             input.schemas = &schemas;
             let mut host = EventHost { node: self.state.node(), client_id, memories: &mut self.memories };
-            // The rule counts its own error.
-            drop(rule.run(&Trigger { input: &input, origin, now, is_indirect: false }, &mut host, &mut self.output));
+            let trigger = Trigger { input: &input, origin, now, is_indirect: false };
+            failed += u64::from(rule.run(&trigger, &mut host, &mut self.output).is_err());
             count += 1;
         }
-        Ok(count)
+        Ok((count, failed))
     }
 
     /// Returns when the buffers have the records, and the republished messages are confirmed. It waits at a full buffer.

@@ -258,8 +258,10 @@ impl RuleBuilder<'_> {
             queue = self.delivery.open(&name, options, Arc::new(UnavailableSink(why.clone()))).ok().map(Arc::new);
         }
         let counters = earlier.map(|action| action.counters.clone());
+        let before = rule.all_actions().take_while(|it| it.id != action.id).filter(|it| it.name == action.name);
         RunningAction {
             id: action.id.clone(),
+            place: format!("{} {}", action.name, before.count()),
             is_enabled: action.is_enabled(),
             effect,
             queue,

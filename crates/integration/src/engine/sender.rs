@@ -73,11 +73,11 @@ fn sync_timeout(params: &Params, resource: &Params) -> Option<Duration> {
 }
 
 /// Creates the record for a result that the action cannot render. It stores the result, to be sent once the action is fixed.
-pub(super) fn unrendered_record(run: &ActionInput<'_>, action_id: &str) -> Record {
+pub(super) fn unrendered_record(run: &ActionInput<'_>, place: &str) -> Record {
     let mut data = Vec::new();
     let mut parts = PartWriter::new(Format::Unrendered, &mut data);
     parts.write_part(&run.encode());
-    parts.write_part(&run.origin.new_record_id(action_id, run.now).0);
+    parts.write_part(&run.origin.new_record_id(place, run.now).0);
     Record::new(order_key(run.origin.client_id.as_bytes()), run.now, &data)
 }
 

@@ -95,6 +95,9 @@ pub struct UserEntry {
     /// The password comes from a random generator. With at least 32 bytes it then gets no slow hash.
     #[serde(skip_serializing_if = "is_default")]
     pub password_is_random: bool,
+    /// After a change of the password, the old one counts too for this time, such as `7d`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keep_old: Option<String>,
     /// The user may also log in by SCRAM.
     #[serde(skip_serializing_if = "is_default")]
     pub scram: bool,

@@ -40,6 +40,8 @@ pub struct Replay {
     pub until: u64,
     /// Milliseconds since 1970.
     pub started_at: u64,
+    /// A later rule of the same id does not inherit the replay.
+    rule_created_at: u64,
     /// It runs on this node, or on the first one while that is away.
     pub node: String,
 }
@@ -52,6 +54,8 @@ pub struct Progress {
     pub next: u64,
     /// The messages on which the rule has run.
     pub messages: u64,
+    /// Those of them on which its SQL or an action has failed.
+    pub failed: u64,
     /// True if the stream has lost or trimmed some of the wanted messages.
     pub has_gap: bool,
     pub has_ended: bool,
@@ -63,8 +67,13 @@ fn read<T: DeserializeOwned>(node: &Node, kind: RecordKind, rule_id: &str) -> Op
     serde_json::from_slice(&node.records(kind).get(rule_id)?).ok()
 }
 
+fn rule_created_at(node: &Node, rule_id: &str) -> Option<u64> {
+    read::<serde_json::Value>(node, RULES, rule_id)?["created_at"].as_u64()
+}
+
 pub fn find(node: &Node, rule_id: &str) -> Option<(Replay, Progress)> {
-    let replay: Replay = read(node, REPLAYS, rule_id)?;
+    let is_own = |it: &Replay| rule_created_at(node, rule_id).is_none_or(|at| at == it.rule_created_at);
+    let replay = read(node, REPLAYS, rule_id).filter(is_own)?;
     let progress = read::<Progress>(node, PROGRESS, rule_id).filter(|it| it.started_at == replay.started_at);
     let first = Progress { started_at: replay.started_at, next: replay.from, ..Progress::default() };
     Some((replay, progress.unwrap_or(first)))
@@ -73,8 +82,12 @@ pub fn find(node: &Node, rule_id: &str) -> Option<(Replay, Progress)> {
 /// Begins a replay. It ends at `until`, and at the latest where the stream ends now.
 pub async fn begin(admin: &Admin, rule_id: &str, stream: &str, [from, until]: [Option<Start>; 2]) -> Result<()> {
     let (node, log) = (&admin.node, NodeLog(admin.node.clone()));
-    let statement = admin.integration.engine.statement(rule_id);
-    statement.ok_or_else(|| Refusal::new(Code::NotFound, "not_found", format!("there is no rule {rule_id}")))?;
+    let rule_created_at = admin
+        .integration
+        .engine
+        .statement(rule_id)
+        .and(rule_created_at(node, rule_id))
+        .ok_or_else(|| Refusal::new(Code::NotFound, "not_found", format!("there is no rule {rule_id}")))?;
     if find(node, rule_id).is_some_and(|(_, progress)| !progress.has_ended) {
         let text = format!("a replay of this rule is under way. This ends it: flockmq rules replay {rule_id} --cancel");
         return Err(Refusal::new(Code::BadRequest, "already_running", text));
@@ -88,14 +101,17 @@ pub async fn begin(admin: &Admin, rule_id: &str, stream: &str, [from, until]: [O
         Ok((from, locate(&log, stream, until.unwrap_or(Start::At(u64::MAX))).await?, horizon.end))
     };
     let (from, until, end) = positions.await.map_err(|why| match why {
-        ReadError::NoSuchStream => Refusal::new(Code::NotFound, "not_found", format!("there is no stream {stream}")),
+        ReadError::NoSuchStream => {
+            Refusal::new(Code::NotFound, "no_such_stream", format!("there is no stream {stream}"))
+        }
         ReadError::Unavailable => Refusal::no_quorum("the Raft log does not answer".into()),
     })?;
     if until < from {
         return Err(Refusal::bad_parameter("until is before from, or before the first message that the stream keeps"));
     }
     let (stream, started_at) = (stream.to_owned(), Clock::epoch().0);
-    let replay = Replay { stream, from, until: until.min(end), started_at, node: node.name().to_owned() };
+    let replay =
+        Replay { stream, from, until: until.min(end), started_at, rule_created_at, node: node.name().to_owned() };
     records::write_many(node, vec![(REPLAYS.key(rule_id), records::encode(&replay))]).await
 }
 
@@ -182,9 +198,10 @@ async fn feed(
         match read {
             Err(ReadError::NoSuchStream) => return Err("the stream is deleted".into()),
             Ok((count, next, has_gap)) if next > from => {
-                let count = count?;
+                let (count, failed) = count?;
                 replayer.commit().await?;
                 (progress.next, progress.messages) = (next.min(until), progress.messages + count);
+                progress.failed += failed;
                 progress.has_gap |= has_gap;
             }
             _ => sleep(PAUSE).await,

@@ -21,6 +21,10 @@ pub fn read_certificates(path: &Path) -> Result<Vec<X509>, TlsError> {
     require_certificates(path, X509::stack_from_pem(read_pem(path)?.as_bytes()).map_err(|e| TlsError::file(path, e))?)
 }
 
+pub fn is_authority(certificate: &X509) -> bool {
+    certificate.to_der().is_ok_and(|der| x509_parser::parse_x509_certificate(&der).is_ok_and(|(_, it)| it.is_ca()))
+}
+
 /// Returns the certificates of a file and nothing else of it, for a library that takes PEM.
 pub fn certificates_as_text(path: &Path) -> Result<String, TlsError> {
     let blocks: Result<Vec<_>, _> = read_certificates(path)?.iter().map(|certificate| certificate.to_pem()).collect();

@@ -59,7 +59,8 @@ fn each_path_is_that_of_an_endpoint() {
 #[test]
 fn each_list_has_columns() {
     for row in flockmq::commands(true).rows.iter().filter(|row| row.pattern().any(|it| it == Word::Literal("list"))) {
-        assert!(row.columns.is_some(), "{}", row.words);
+        // That one prints the state of one backup.
+        assert!(row.columns.is_some() || row.group() == "backup", "{}", row.words);
     }
 }
 

@@ -46,6 +46,7 @@ const CASES: &[(&str, u8, &str)] = &[
     ("queues save c .", 1, "Error: . was not saved: it exists\n"),
     ("conf show", 0, "k = 2  # cluster; hides 1 of f:3\n"),
     ("conf show --cluster", 0, "k = 2\n"),
+    ("request cmd reboot", 0, "done\n\\x{1B}\n"),
     ("conf get k", 0, "2\n"),
     ("conf diff", 0, "The nodes agree, and nothing waits for a restart.\n"),
     ("conf set k a=b", 0, "k: 1 -> a=b (after a restart) on e@h\nA restart is needed for: k\nChanged on e@h, f@h. To take it back: emqx_ctl conf undo 7\n"),

@@ -52,7 +52,8 @@ fn a_reporter_counts_a_drop_for_the_node_and_names_its_client() {
 
 #[test]
 fn an_acl_check_bars_the_topics_of_tenants_whatever_the_rules_allow() {
-    let ((mut clients, slot), mut permissions) = (one_client(), Permissions::new(Box::new(AllowAll), None));
+    let ((mut clients, slot), mut permissions) =
+        (one_client(), Permissions::new(Box::new(AllowAll), &Settings::default()));
     let (subscriptions, settings, stats) = (&no_subscriptions(), &Settings::default(), &mut Stats::default());
     let mut check = AclCheck { clients: &mut clients, permissions: &mut permissions, subscriptions, settings, stats };
     let publish = Operation::Publish { qos: QoS::AtMostOnce, retain: false };

@@ -156,7 +156,8 @@ impl UserStore {
             }
             Some(Secret::Password(_) | Secret::RandomPassword(_)) => {}
         }
-        if change.secret.is_some() {
+        let is_repeated = change.keep_old.is_some() && known.is_some_and(|known| change.hash() == Some(&known.hash));
+        if change.secret.is_some() && !is_repeated {
             user.old_password = known.zip(change.keep_old).map(|(known, time)| OldPassword {
                 hash: known.hash.clone(),
                 until: Clock::epoch().0.saturating_add(time.as_secs().saturating_mul(1_000)),
@@ -234,6 +235,9 @@ impl UserStore {
     }
 
     fn hash_password(&self, node: &Node, change: &UserChange, password: &str) -> Option<Secret> {
+        // A repeated rotation must not push the old password out, so the hash stays as it is.
+        let known = change.keep_old.and_then(|_| self.find(node, &change.name));
+        let same = known.filter(|known| self.has_password(node, &change.name, known, password));
         let had_scram = || self.find(node, &change.name).is_some_and(|known| known.scram.is_some());
         let scram = match self.scram_rounds {
             Some(rounds) => Some(ScramKeys::with_rounds(password, rounds)?),
@@ -242,7 +246,8 @@ impl UserStore {
         };
         let is_random = matches!(change.secret, Some(Secret::RandomPassword(_)));
         let is_strong = is_random && password.len() >= RANDOM_PASSWORD_BYTES_MIN;
-        let hash = passwords::hash_with(if is_strong { UserHash::Sha256 } else { self.hash }, password)?;
+        let scheme = if is_strong { UserHash::Sha256 } else { self.hash };
+        let hash = same.map(|known| known.hash).or_else(|| passwords::hash_with(scheme, password))?;
         let key = User::digest_key(&self.group, self.kind, &change.name);
         let digest = node.access_control().verified_passwords().record_for(key, &hash, password);
         Some(Secret::Stored { hash, scram: scram.map(Box::new), created_at: Clock::epoch().0, digest })

@@ -94,10 +94,11 @@ fn to_change(entry: UserEntry, legacy: LegacyHash) -> std::result::Result<(Kind,
         (_, Some(hash)) if hash != HIDDEN => Some(Secret::parse_hash(&hash, legacy)?),
         _ => None,
     };
+    let keep_old = entry.keep_old.as_deref().map(config::human::age).transpose().map_err(|why| ("keep_old", why))?;
     let change = UserChange {
         name: name.to_owned(),
+        keep_old: keep_old.filter(|_| secret.is_some()),
         secret,
-        keep_old: None,
         scram: Some(entry.scram),
         is_superuser: Some(entry.is_superuser),
         tenant: Some(entry.tenant),
@@ -209,7 +210,9 @@ impl Writes {
                 let group = entry.group.clone();
                 let (kind, mut change) =
                     to_change(entry, self.legacy).map_err(|(_, why)| Refusal::bad_parameter(why))?;
-                change.secret.take_if(|_| !has_new_password);
+                if !has_new_password {
+                    (change.secret, change.keep_old) = (None, None);
+                }
                 by_store.entry((group, kind)).or_default().push(change);
             }
             for ((group, kind), changes) in by_store {
