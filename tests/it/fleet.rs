@@ -64,20 +64,22 @@ fn reset_connections_end_with_the_same_cause_with_and_without_io_uring() {
 }
 
 #[test]
-fn a_shard_that_hears_from_many_devices_pauses_unless_that_is_off() {
+fn a_shard_that_many_devices_keep_busy_pauses_unless_that_is_off() {
     let mut fleets = ["on", "off"].map(|coalesces| {
         let mut node = Node::new();
         node.set("node.shards", "1");
         node.set("node.coalesce_wakeups", coalesces);
         node.start();
-        let devices: Vec<Client> = (0..400).map(|n| node.client(&format!("device-{n}"))).collect();
+        let mut devices: Vec<Client> = (0..400).map(|n| node.client(&format!("device-{n}"))).collect();
+        // So the node has more work than the sender.
+        devices[300..].iter_mut().for_each(|device| _ = device.subscribe("t", 0));
         (node, devices)
     });
     let pauses = |node: &Node| value(&scrape(node), "emqx_sockets_coalesced");
     assert_eq!(pauses(&fleets[0].0), 0.0, "clients that connect are no reason");
     until("the first node pauses", || {
         for (_, devices) in &mut fleets {
-            for _ in 0..5 {
+            for _ in 0..40 {
                 devices.iter_mut().for_each(|device| _ = device.send_publish("t", b"", 0, false, vec![]));
                 devices[0].ping();
             }

@@ -64,6 +64,7 @@ mod live;
 mod load_history;
 mod login_key;
 mod logins_of_4_4;
+mod long_lists;
 mod long_names;
 mod losses;
 mod measured;

@@ -46,7 +46,7 @@ const BESIDE_FULL: &[Metric] =
     &[noted("beside_p99_us", "p99, µs"), QUIET, GROWTH, noted("per_second", "large messages a second")];
 const THROUGHPUT: &[Metric] = &[DELIVERIES, KERNEL];
 const LATENCY: &[Metric] = &[lower("p50_us", "p50, µs"), lower("p99_us", "p99, µs"), lower("p999_us", "p99.9, µs")];
-const DEVICES: &[Metric] = &[DELIVERIES, lower("p50_us", "p50, µs"), KERNEL];
+const DEVICES: &[Metric] = &[DELIVERIES, lower("p50_us", "p50, µs"), lower("p99_us", "p99, µs"), KERNEL];
 const STORM: &[Metric] = &[
     noted("quiet_p99_us", "p99 of a connected client before, µs"),
     lower("storm_p99_us", "p99 of a connected client, µs"),
@@ -138,6 +138,9 @@ pub(crate) const SCENARIOS: &[Load] = &[
     .with_needs(Needs::TwoCores)
     .with_baseline("devices-q0"),
     load("devices-q1", "2,000 pairs, 10,000/s, QoS 1", DEVICES, |s| devices(s, 1, 10_000.0)).with_relay(),
+    load("devices-light-q1", "2,000 pairs, 2,000/s, QoS 1", DEVICES, |s| devices(s, 1, 2_000.0)),
+    load("devices-busy-q1", "2,000 pairs, 20,000/s, QoS 1", DEVICES, |s| devices(s, 1, 20_000.0)),
+    load("devices-full-q1", "2,000 pairs, 30,000/s, QoS 1", DEVICES, |s| devices(s, 1, 30_000.0)),
     load("devices-two-q1", "4,000 pairs, 20,000/s, QoS 1, two cores", THROUGHPUT, |s| {
         devices(&s.doubled(), 1, 20_000.0)
     })

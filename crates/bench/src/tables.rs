@@ -5,6 +5,7 @@ mod devices;
 mod durable;
 mod gateways;
 mod logins;
+mod million;
 mod pairs;
 mod routes;
 mod rules;
@@ -30,6 +31,7 @@ const PAGES: &[&[Load]] = &[
     routes::ROWS,
     backups::ROWS,
     devices::ROWS,
+    million::ROWS,
     operations::ROWS,
 ];
 

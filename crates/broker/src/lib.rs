@@ -36,7 +36,7 @@ pub use model::{
     MessageCounts, Options, OutgoingDropCounts, PING_WAIT_MS, Protocol, ProtocolVersion, QueueLimitSource, QueueStep,
     QueueStepKind, SessionChange, Settings, SubscriptionInfo, TenantQueueLimits, VersionText,
 };
-pub use model::{access, collections, counters, delayed, device_records, retained, settings, stats};
+pub use model::{access, collections, counters, delayed, device_records, list_index, retained, settings, stats};
 pub use observers::event::{ConnectRequest, Event, EventKind, NextHop, Profile, SentPublishFields, SubscribeDetails};
 pub use observers::profile::OwnedProfile;
 pub use observers::review::{PostponedMessage, ReviewResult};

@@ -380,7 +380,7 @@ impl Shard {
         Gauges {
             connections: self.clients.connected,
             sessions: self.clients.len() as u64,
-            subscriptions: self.subscriptions.count,
+            subscriptions: self.subscriptions.counts.total() as u64,
             subscriptions_shared: self.subscriptions.shared_count,
             filters: self.subscriptions.index.len() as u64,
             sessions_stored: self.sessions.stored_count() as u64,

@@ -12,6 +12,7 @@ pub mod drops;
 pub mod ending;
 pub mod endpoint;
 pub mod info;
+pub mod list_index;
 pub mod ownership;
 pub mod queue_step;
 pub mod queue_view;

@@ -50,4 +50,4 @@ pub use shard::observers::{AckHold, Observer};
 pub use shard::rate_limit::RateLimits;
 pub use shard::reviews::MessageReviewStarter;
 pub use shard::traffic::Traffic;
-pub use shard::view::ShardView;
+pub use shard::view::{ShardView, SiftCursor};

@@ -50,6 +50,11 @@ impl<'a> DeviceRecord<'a> {
         serde_json::from_slice(message.payload()).ok().filter(|_| message.view().publisher.is_empty())
     }
 
+    /// Returns the time at which the device of a record has left. This is much quicker than to read all of it.
+    pub fn left_at(message: &Message) -> Option<u64> {
+        message.payload().starts_with(br#"{"online":false"#).then(|| message.view().created.0)
+    }
+
     fn online(node: &'a str, username: Option<&'a str>, address: IpAddr, grant: Option<&'a Grant>, since: u64) -> Self {
         let certificate = grant.and_then(|it| it.key_and_end.as_ref());
         DeviceRecord {

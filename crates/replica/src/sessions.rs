@@ -39,8 +39,9 @@ use std::sync::Arc;
 
 use ::streams::cursor::Cursor;
 use ::streams::roster::Roster;
-use consensus::{EntryInfo, JournaledBytes, NodeKey, WorkSinceCheckpoint};
+use consensus::{EntryInfo, JournaledBytes, NodeKey, WorkSinceCheckpoint, codec};
 use model::assignment::CURSOR_PREFIX;
+use model::list_index::{BucketCounts, Tags};
 use model::routing::routes::split_shared_filter;
 use model::routing::subscription::Target;
 use model::will_time::ConnectionEnd;
@@ -59,7 +60,7 @@ use crate::queues::walk::{QueueOwner, WorkQueues};
 use crate::relays::ended::EndedSubscriptions;
 use crate::relays::formats::RelayProgress;
 use crate::remote::audience::Audience;
-use crate::request::{AttachmentToken, SessionUpdate, Subscription};
+use crate::request::{AttachmentToken, ConnectionFacts, SessionUpdate, Subscription};
 use crate::session::{DetachReason, Session, SessionPresence};
 use crate::shortage::marks::Mark;
 use crate::table::SessionTable;
@@ -140,8 +141,9 @@ pub struct Sessions {
     pub(crate) attached: BTreeSet<(NodeKey, u32)>,
     /// The sessions that a lost node may still serve, as node, [`Session::silent_since`] and slot.
     silent: BTreeSet<(NodeKey, u64, u32)>,
-    /// The number of offline sessions and of their subscriptions, by the node of the last connection.
-    pub(crate) detached: BTreeMap<NodeKey, (usize, usize)>,
+    /// The numbers of offline sessions and of their subscriptions, by the node of the last connection. They may be 0.
+    pub(crate) detached: BTreeMap<NodeKey, (BucketCounts, BucketCounts)>,
+    pub(crate) detached_tags: Tags,
     /// The slots of the sessions that store sink buffers. They are neither in `attached` nor in `detached`.
     pub(crate) buffers: BTreeSet<u32>,
     /// The streams and declared queues among them.
@@ -418,8 +420,14 @@ impl Sessions {
         self.readers.extend(AbsentReader::from_session(session).map(|reader| (slot, reader)));
         self.silent.extend(session.silent_since().map(|index| (session.node, index, slot)));
         self.timers.extend(session.next_timer_at().map(|at| Timer { at, slot }));
+        let username = codec::take::<ConnectionFacts<'_>>(&mut &*session.facts).and_then(|it| it.username);
+        let bucket = self.detached_tags.set(slot, &session.id, username);
+        if !self.detached.contains_key(&session.node) {
+            self.detached.retain(|_, (sessions, _)| sessions.total() > 0);
+        }
         let (sessions, subscriptions) = self.detached.entry(session.node).or_default();
-        (*sessions, *subscriptions) = (*sessions + 1, *subscriptions + session.subscription_count());
+        sessions.add(bucket, 1);
+        subscriptions.add(bucket, session.subscription_count());
     }
 
     fn remove_from_indexes(&mut self, slot: u32) {
@@ -442,8 +450,10 @@ impl Sessions {
             debug_assert!(self.timers.contains(&Timer { at, slot }), "a will or an expiry changes only with its timer");
             self.timers.remove(&Timer { at, slot });
         }
-        if let Some((sessions @ 2.., subscriptions)) = self.detached.remove(&session.node) {
-            self.detached.insert(session.node, (sessions - 1, subscriptions - session.subscription_count()));
+        if let Some((sessions, subscriptions)) = self.detached.get_mut(&session.node) {
+            let bucket = self.detached_tags.clear(slot);
+            sessions.subtract(bucket, 1);
+            subscriptions.subtract(bucket, session.subscription_count());
         }
     }
 }

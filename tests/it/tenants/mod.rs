@@ -6,7 +6,7 @@ mod isolation;
 mod life;
 mod limits;
 mod logins;
-mod scope;
+pub mod scope;
 mod seeded;
 mod shortage;
 mod unknown;

@@ -15,7 +15,7 @@ use crate::node::{Node, cluster_with, until};
 const BUILT_IN: &str = "password_based:built_in_database";
 
 /// An account that sends requests to the port of the dashboard.
-struct Caller<'a> {
+pub struct Caller<'a> {
     node: &'a Node,
     authorization: String,
 }
@@ -25,7 +25,7 @@ impl<'a> Caller<'a> {
         Caller { node, authorization: format!("Basic {}", STANDARD.encode(login)) }
     }
 
-    fn with_token(node: &'a Node, login: &str) -> Caller<'a> {
+    pub fn with_token(node: &'a Node, login: &str) -> Caller<'a> {
         let (username, password) = login.split_once(':').unwrap();
         let answer = Caller::basic(node, "").ok("POST v5/login", json!({"username": username, "password": password}));
         Caller { node, authorization: format!("Bearer {}", answer["token"].as_str().unwrap()) }
@@ -40,7 +40,7 @@ impl<'a> Caller<'a> {
     }
 
     #[track_caller]
-    fn ok(&self, request: &str, body: Value) -> Value {
+    pub fn ok(&self, request: &str, body: Value) -> Value {
         let answer = self.send(request, body);
         let json: Value = serde_json::from_str(&answer.body).unwrap_or_default();
         assert!(answer.status < 300 && (request.contains(" v5/") || json["code"] == 0), "{request}: {}", answer.body);

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use broker::ProtocolVersion;
+use broker::list_index::{ListItem, Sieve};
 use management::{Admin, losses};
 use node::status::Denials;
 use node::{Node, TransportDetails};
@@ -14,7 +15,7 @@ use platform::format::local_time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::rest::client_index::{ClientSelector, ListItemKind, STEP, select_clients};
+use crate::rest::client_index::{ClientSelector, STEP, select_clients, sort_like};
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
     Answer, Done, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, Scope, endpoint_table, query,
@@ -42,7 +43,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 query_table! {
     /// The clients of one client id, of one user name, or all.
     "Clients" ListClients(id: Option<String>, username: Option<String>, part: ListRange) -> ListSlice<Client> = |admin| local_clients(&admin.node, select_by_id_or_username(id, username), part).await;
-    "Matching" FilterClients(filter: ClientFilter, part: ListRange) -> ListSlice<Client> = |admin| local_clients(&admin.node, ClientSelector::Matching(Arc::new(move |it| filter.matches(it))), part).await;
+    "Matching" FilterClients(filter: ClientFilter, part: ListRange) -> ListSlice<Client> = |admin| local_clients(&admin.node, ClientSelector::Matching(filter.sieve(), Arc::new(move |it| filter.matches(it))), part).await;
     "RankClients" RankClients(filter: ClientFilter, order: SortOrder, part: ListRange) -> ListSlice<SortKey> = |admin| local_sort_keys(&admin.node, filter, order, part).await;
     "ClientsById" ClientsById(ids: Vec<String>, part: ListRange) -> ListSlice<Client> = |admin| ListSlice::cut(read_clients(&admin.node, ids.into_iter().take(STEP).map(Arc::from).collect()).await, part);
     "Kick" Kick(id: String) -> bool = |admin| admin.node.kick_client(&id).await;
@@ -306,13 +307,16 @@ async fn kick(admin: &Admin, request: Request) -> Result<Answer> {
 fn select_by_id_or_username(id: Option<String>, username: Option<String>) -> ClientSelector {
     match (id, username) {
         (Some(id), _) => ClientSelector::ClientId(id),
-        (None, Some(name)) => ClientSelector::Matching(Arc::new(move |client| client.identity.username == Some(&name))),
+        (None, Some(name)) => ClientSelector::Matching(
+            Some(Sieve::username(&name)),
+            Arc::new(move |client| client.identity.username == Some(&name)),
+        ),
         (None, None) => ClientSelector::All,
     }
 }
 
 async fn local_clients(node: &Node, chosen: ClientSelector, part: ListRange) -> ListSlice<Client> {
-    let selected = select_clients(node, chosen, ListItemKind::Clients, part).await;
+    let selected = select_clients(node, chosen, ListItem::Clients, part).await;
     let mut clients = Vec::with_capacity(selected.ids.len());
     for ids in selected.ids.chunks(STEP) {
         clients.extend(read_clients(node, ids.into()).await);
@@ -320,14 +324,14 @@ async fn local_clients(node: &Node, chosen: ClientSelector, part: ListRange) -> 
     ListSlice::new(clients, selected.count, part)
 }
 
-/// Returns the clients with these ids, sorted by id.
+/// Returns the clients with these ids, in that order.
 async fn read_clients(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Client> {
-    let (infos, settings) = (node.client_details(ids).await, node.settings());
+    let (infos, settings) = (node.client_details(ids.clone()).await, node.settings());
     let client = |(info, transport, denials)| {
         client_json(node.name(), with_zone_limits(info, &settings.zones), transport, denials)
     };
     let mut clients = Vec::from_iter(infos.into_iter().map(client));
-    clients.sort_by(|a, b| a.clientid.cmp(&b.clientid));
+    sort_like(&ids, &mut clients, |client| &client.clientid);
     clients
 }
 

@@ -71,15 +71,17 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
         }
         return Answer::list(&page.select_from(never_seen(admin, &request).await.into_iter()), page);
     }
-    let is_wanted = |it: DeviceRecord<'_>| {
-        online.is_none_or(|online| it.online == online)
-            && offline.is_none_or(|age| !it.online && it.since.saturating_add(age) <= now)
-            && cert_ends.is_none_or(|age| it.cert_ends_at.is_some_and(|end| end <= now.saturating_add(age)))
+    let is_wanted = |message: &mqtt::Message| {
+        let (left_at, ends_at) = (DeviceRecord::left_at(message), || DeviceRecord::of(message)?.cert_ends_at);
+        online.is_none_or(|online| left_at.is_none() == online)
+            && offline.is_none_or(|age| left_at.is_some_and(|since| since.saturating_add(age) <= now))
+            && cert_ends.is_none_or(|age| ends_at().is_some_and(|end| end <= now.saturating_add(age)))
+            && message.view().publisher.is_empty()
     };
     let (mut found, mut count) = (Vec::new(), 0);
     scan(&admin.node, request.namespace.tenant(), |message| {
         let has_part = |part| request.namespace.show(&client_id_of(message)).contains(part);
-        if part.is_none_or(has_part) && DeviceRecord::of(message).is_some_and(is_wanted) {
+        if part.is_none_or(has_part) && is_wanted(message) {
             found.extend((count >= page.skip() && found.len() < page.limit).then(|| message.clone()));
             count += 1;
         }

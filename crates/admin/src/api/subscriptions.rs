@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use broker::access::AclSubject;
+use broker::list_index::{ListItem, Sieve};
 use management::Admin;
 use management::namespace::unmounted_filter;
 use mqtt::QoS;
@@ -19,7 +20,7 @@ use serde_json::Value;
 
 use super::clients;
 use super::routes::{RouteSelection, replicated_routes};
-use crate::rest::client_index::{ClientSelector, ListItemKind, STEP, is_client_listed, select_clients};
+use crate::rest::client_index::{ClientSelector, STEP, is_client_listed, select_clients, sort_like};
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
     Answer, Code, Done, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, Scope, endpoint_table, query,
@@ -327,7 +328,7 @@ pub async fn list_routes(
 
 async fn local_subscriptions(node: &Node, id: Option<String>, part: ListRange) -> ListSlice<Subscription> {
     let chosen = id.map_or(ClientSelector::All, ClientSelector::ClientId);
-    let selected = select_clients(node, chosen, ListItemKind::Subscriptions, part).await;
+    let selected = select_clients(node, chosen, ListItem::Subscriptions, part).await;
     let mut all = Vec::new();
     for ids in selected.ids.chunks(STEP) {
         all.extend(subscriptions_of(node, ids.into()).await);
@@ -342,9 +343,12 @@ async fn matching_subscriptions(node: &Node, query: &SubscriptionFilter, part: L
     let namespace = query.namespace.clone();
     let chosen = match &query.clientid {
         Some(id) => ClientSelector::ClientId(namespace.qualify(id)),
-        None => ClientSelector::Matching(Arc::new(move |client| namespace.strip(client.identity.client_id).is_some())),
+        None => ClientSelector::Matching(
+            namespace.tenant().map(Sieve::tenant),
+            Arc::new(move |client| namespace.strip(client.identity.client_id).is_some()),
+        ),
     };
-    let all = select_clients(node, chosen, ListItemKind::Subscriptions, all).await;
+    let all = select_clients(node, chosen, ListItem::Subscriptions, all).await;
     let (mut found, mut count) = (Vec::new(), 0);
     for ids in all.ids.chunks(STEP) {
         for subscription in subscriptions_of(node, ids.into()).await {
@@ -359,11 +363,13 @@ async fn matching_subscriptions(node: &Node, query: &SubscriptionFilter, part: L
     ListSlice::new(found, count, part)
 }
 
-/// Returns the subscriptions of these clients, sorted by client id and filter.
+/// Returns the subscriptions of these clients, in their order, and then sorted by filter.
 async fn subscriptions_of(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Subscription> {
-    let infos = node.query_all_shards(move |view| view.subscriptions(&ids));
+    let wanted = ids.clone();
+    let infos = node.query_all_shards(move |view| view.subscriptions(&wanted));
     let mut all: Vec<broker::SubscriptionInfo> = infos.await.into_iter().flatten().collect();
-    all.sort_by(|a, b| (&a.client_id, &a.filter).cmp(&(&b.client_id, &b.filter)));
+    all.sort_by(|a, b| a.filter.cmp(&b.filter));
+    sort_like(&ids, &mut all, |it| &it.client_id);
     let subscription = |info: broker::SubscriptionInfo| Subscription {
         node: node.name().to_owned(),
         topic: info.filter,

@@ -157,6 +157,11 @@ async fn list(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     let (store, page) = (store_of(admin, kind, &request)?, request.page()?);
     let (name, part) = (request.query(kind.as_str()), request.query(&format!("_like_{}", kind.as_str())));
     let lists = admin.node.access_control().lists();
+    if name.or(part).is_none() && request.namespace.is_platform() {
+        let users = lists.users_skipping(&store.group, kind, page.skip()).take(page.limit);
+        let items = users.map(|(name, user)| UserJson::new(kind, name, user.decode())).collect();
+        return Answer::list(&Listing { items, count: lists.user_count_in(&store.group, kind) }, page);
+    }
     // As in 4.4, the filter for the exact name overrides the `_like_` filter.
     let mut users: Vec<_> = match name {
         Some(name) => Vec::from_iter(lists.stored_user(&store.group, kind, name).map(|user| (name, user))),

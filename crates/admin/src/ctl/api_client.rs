@@ -17,6 +17,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
+use serde_json::value::RawValue;
 use tokio::runtime::Runtime;
 
 use super::failure::{Failure, Refused};
@@ -139,7 +140,7 @@ impl ApiClient {
     }
 
     /// Gets a page of a list, and whether a further one follows. The first page is 1.
-    pub fn get_page(&mut self, path: &str, page: usize) -> Result<(Vec<Value>, bool), Failure> {
+    pub fn get_page(&mut self, path: &str, page: usize) -> Result<(Vec<Box<RawValue>>, bool), Failure> {
         let path = with_query(path, &format!("_page={page}&_limit={PAGE_ITEMS}"));
         let answer = self.request(&Method::GET, &path, None)?;
         Ok((answer.data, answer.meta.hasnext))
@@ -313,7 +314,10 @@ pub(super) fn with_query(path: &str, pairs: &str) -> String {
 }
 
 fn decode<T: DeserializeOwned>(answer: &[u8]) -> Result<T, Failure> {
-    if let Ok(refused) = serde_json::from_slice::<Refused>(answer) {
+    // A long answer is not read twice.
+    if !answer.starts_with(br#"{"code":0,"#)
+        && let Ok(refused) = serde_json::from_slice::<Refused>(answer)
+    {
         return Err(Failure::Refused(refused));
     }
     serde_json::from_slice(answer).map_err(Failure::invalid_answer)

@@ -63,9 +63,12 @@ fn progress<'a>(word: &'a str, err: &'a mut dyn Write) -> impl FnMut(u64) + 'a {
 
 fn create(call: &mut CommandCall<'_>) -> Outcome {
     let (name, (path, _), mut bytes) = (call.take("File").unwrap_or_default(), call.request()?, 0);
+    // This command often shares its cores with the node.
+    platform::background::lower_thread_priority();
     save_to(&name, |file| {
         let mut show = progress("saving", call.err);
         call.api.get_lines(&path, |_, chunk| {
+            platform::background::yield_if_busy();
             bytes += chunk.len() as u64;
             show(chunk.len() as u64);
             file.write_all(chunk)

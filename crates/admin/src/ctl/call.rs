@@ -172,9 +172,12 @@ impl CommandCall<'_> {
             let (page, has_next) = self.api.get_page(&path, number)?;
             for item in &page {
                 match &mut table {
-                    Some(table) => table.add(item),
+                    Some(table) => table.add_json(item.get()).map_err(Failure::invalid_answer)?,
                     None if self.json => write!(self.out, "{}\n{item}", if is_empty { '[' } else { ',' })?,
-                    None => self.out.write_all(self.text_of(item).as_bytes())?,
+                    None => {
+                        let item = serde_json::from_str(item.get()).map_err(Failure::invalid_answer)?;
+                        self.out.write_all(self.text_of(&item).as_bytes())?;
+                    }
                 }
                 is_empty = false;
             }

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::time::Instant;
 
 use platform::format::{local_time, read_time};
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::call::CommandCall;
@@ -107,20 +108,13 @@ fn read_pages(call: &mut CommandCall<'_>, limit: u64, mut file: Option<&mut dyn 
     let (mut count, mut report_at, mut has_gap) = (0, Instant::now() + PROGRESS_EVERY, false);
     while count < limit {
         call.given["limit"] = PAGE_MESSAGES.min(limit - count).into();
-        let page: HistoryPage = call.send()?;
+        let page: HistoryPage<Box<RawValue>> = call.send()?;
         let mut text = String::new();
-        for stored @ StoredMessage { ts, message } in &page.messages {
-            // A position in the future is no time.
-            let time = Some(ts / 1_000).filter(|at| *at <= platform::Clock::epoch().0).unwrap_or(message.publish_at);
-            text += &match file.is_some() || call.json {
-                true => json!(stored).to_string(),
-                false => escape_control_characters(&format!(
-                    "{}  {}  {}",
-                    local_time(time),
-                    message.topic,
-                    payload_text(message)
-                )),
-            };
+        for stored in &page.messages {
+            match file.is_some() || call.json {
+                true => text += stored.get(),
+                false => text += &message_line(&serde_json::from_str(stored.get()).map_err(Failure::invalid_answer)?),
+            }
             text.push('\n');
         }
         (count, has_gap) = (count + page.messages.len() as u64, has_gap || page.has_gap);
@@ -138,6 +132,12 @@ fn read_pages(call: &mut CommandCall<'_>, limit: u64, mut file: Option<&mut dyn 
     }
     call.api.warnings.extend(has_gap.then(|| "some messages are damaged on all disks, and are missing".to_owned()));
     Ok(count)
+}
+
+fn message_line(StoredMessage { ts, message }: &StoredMessage) -> String {
+    // A position in the future is no time.
+    let time = Some(ts / 1_000).filter(|at| *at <= platform::Clock::epoch().0).unwrap_or(message.publish_at);
+    escape_control_characters(&format!("{}  {}  {}", local_time(time), message.topic, payload_text(message)))
 }
 
 fn payload_text(message: &QueuedMessage) -> String {

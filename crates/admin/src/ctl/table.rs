@@ -1,8 +1,9 @@
 //! Prints any JSON document for people: a list as an aligned table, and an object as a line for each field.
 
-use std::fmt::Write;
+use std::fmt::{self, Write};
 
 use platform::format::local_time;
+use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::{Map, Value, json};
 use unicode_width::UnicodeWidthStr;
 
@@ -37,6 +38,16 @@ impl Table {
         self.rows.push(self.columns.iter().map(|paths| paths.split('?').find_map(|path| cell(item, path))).collect());
     }
 
+    /// Like [`Table::add`], but it builds only the fields that the columns need.
+    pub fn add_json(&mut self, text: &str) -> serde_json::Result<()> {
+        let item = match text.starts_with('{') && !self.columns.is_empty() {
+            true => serde_json::Deserializer::from_str(text).deserialize_map(&*self)?,
+            false => serde_json::from_str(text)?,
+        };
+        self.add(&item);
+        Ok(())
+    }
+
     /// Leaves out the columns without any value.
     pub fn finish(self) -> String {
         if self.rows.is_empty() {
@@ -46,6 +57,29 @@ impl Table {
         let head = Vec::from_iter(self.columns.iter().map(|path| Some(heading(path))));
         let rows = || [&head].into_iter().chain(&self.rows);
         align(|| rows().map(|row| used.iter().map(|at| row[*at].as_deref().unwrap_or(MISSING)).collect()))
+    }
+}
+
+impl<'a> Visitor<'a> for &Table {
+    type Value = Value;
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(self, mut all: A) -> Result<Value, A::Error> {
+        let mut wanted = Map::new();
+        while let Some(name) = all.next_key::<&str>()? {
+            let begins = |path: &str| {
+                path.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '?']))
+            };
+            if self.columns.iter().any(|paths| begins(paths) || paths.split('?').skip(1).any(begins)) {
+                wanted.insert(name.to_owned(), all.next_value()?);
+            } else {
+                all.next_value::<IgnoredAny>()?;
+            }
+        }
+        Ok(wanted.into())
     }
 }
 

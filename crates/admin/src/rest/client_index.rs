@@ -1,14 +1,14 @@
-//! Selects the clients of this node that a page of clients or subscriptions needs, sorted by client id.
+//! Selects the clients of this node that a page of clients or subscriptions needs (ADR 0197).
 //!
-//! A node may have a million clients. So the shards first return only client ids, some at a time, and only where the page begins or
-//! ends. The complete entries are made and sent for the requested page only. The control thread, which also serves the links to
-//! peers, does not sort.
+//! A node may have a million clients. So the shards first return only client ids, some at a time, and only near the page. The complete
+//! entries are made and sent for the requested page only. The control thread, which also serves the links to peers, does not sort.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use broker::stats::Gauges;
+use broker::list_index::{BucketCounts, ListItem, Sieve, bucket_of};
 use futures_util::future::join_all;
-use node::Node;
+use node::{Node, ShardView};
 
 use super::paging::ListRange;
 
@@ -17,6 +17,8 @@ pub type ClientCondition = Arc<dyn Fn(&broker::ClientListFields<'_>) -> bool + S
 
 /// Number of clients in one query to the shards, when all clients are examined.
 pub const STEP: usize = 256;
+/// The whole list of a node with more clients is in the order of their buckets. All other lists are sorted by client id.
+const SORTED_MAX: usize = 2_000;
 
 /// The clients whose items are in the requested [`ListRange`] of a list.
 #[derive(Debug, Default)]
@@ -28,48 +30,56 @@ pub struct SelectedClients {
     pub skip: usize,
 }
 
-/// Client ids, with the number of items that each has in the list.
+/// Client ids, each with the number of its subscriptions.
 type Index = Vec<(Arc<str>, usize)>;
 
 /// Selects the clients that a list includes.
 pub enum ClientSelector {
     All,
     ClientId(String),
-    Matching(ClientCondition),
-}
-
-/// The kind of item that a list contains: clients or subscriptions.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum ListItemKind {
-    Clients,
-    Subscriptions,
+    /// The sieve must pass all that fulfil the condition.
+    Matching(Option<Sieve>, ClientCondition),
 }
 
 /// Selects the clients of this node that have items in the requested range of a list.
-pub async fn select_clients(
-    node: &Node,
-    chosen: ClientSelector,
-    items: ListItemKind,
-    part: ListRange,
-) -> SelectedClients {
+pub async fn select_clients(node: &Node, chosen: ClientSelector, item: ListItem, part: ListRange) -> SelectedClients {
     if let ClientSelector::All = chosen {
-        let count = count_all_items(node, items).await;
-        if part.limit == 0 || part.skip >= count {
-            return SelectedClients { count, ..SelectedClients::default() };
+        let (clients, subscriptions) = count_items(node).await;
+        let counts = if item == ListItem::Clients { &clients } else { &subscriptions };
+        if part.limit == 0 || part.skip >= counts.total() {
+            return SelectedClients { count: counts.total(), ..SelectedClients::default() };
+        } else if clients.total() > SORTED_MAX {
+            return select_by_bucket(node, counts, item, part).await;
         }
     }
     let mut index = build_client_index(node, chosen).await;
     let selected = platform::task::spawn_blocking(move || {
-        if items == ListItemKind::Clients {
-            index.iter_mut().for_each(|(_, count)| *count = 1);
+        if item == ListItem::Clients {
             sort_range(&mut index, part.skip, part.limit);
         } else {
             index.sort_unstable();
         }
-        select_range(&index, part.skip, part.limit)
+        select_range(&index, item, part.skip, part.limit)
     });
     // The task only fails if the node is stopping.
     selected.await.unwrap_or_default()
+}
+
+async fn select_by_bucket(node: &Node, counts: &BucketCounts, item: ListItem, part: ListRange) -> SelectedClients {
+    let (buckets, before) = counts.locate(part.skip..part.skip.saturating_add(part.limit));
+    let chosen = ClientSelector::Matching(Some(Sieve::Buckets(buckets)), Arc::new(|_| true));
+    let mut index = build_client_index(node, chosen).await;
+    let selected = platform::task::spawn_blocking(move || {
+        index.sort_by_cached_key(|(id, _)| (bucket_of(id), id.clone()));
+        select_range(&index, item, part.skip - before, part.limit)
+    });
+    SelectedClients { count: counts.total(), ..selected.await.unwrap_or_default() }
+}
+
+/// Brings the items that the shards have returned for some clients into the order of their ids.
+pub fn sort_like<T>(ids: &[Arc<str>], items: &mut [T], id_of: impl Fn(&T) -> &str) {
+    let positions = HashMap::<&str, usize>::from_iter(ids.iter().map(|id| &**id).zip(0..));
+    items.sort_by_cached_key(|item| positions.get(id_of(item)).copied());
 }
 
 /// True if this node lists the client. That includes an offline client with a replicated session, which no shard has.
@@ -77,40 +87,58 @@ pub async fn is_client_listed(node: &Node, id: &str) -> bool {
     !build_client_index(node, ClientSelector::ClientId(id.to_owned())).await.is_empty()
 }
 
-/// Returns the number of items of all clients.
-async fn count_all_items(node: &Node, items: ListItemKind) -> usize {
-    let gauges = node.query_all_shards(|view| view.gauges()).await;
-    let count = |gauges: &Gauges| match items {
-        ListItemKind::Clients => gauges.sessions,
-        ListItemKind::Subscriptions => gauges.subscriptions,
-    };
-    gauges.iter().map(count).sum::<u64>() as usize
+/// Counts all clients, and their subscriptions.
+async fn count_items(node: &Node) -> (BucketCounts, BucketCounts) {
+    let of_shards =
+        node.query_all_shards(|view| [ListItem::Clients, ListItem::Subscriptions].map(|it| view.bucket_counts(it)));
+    let mut sums = (BucketCounts::default(), BucketCounts::default());
+    for [clients, subscriptions] in of_shards.await {
+        sums.0.add_all(&clients);
+        sums.1.add_all(&subscriptions);
+    }
+    sums
 }
 
 /// Returns client ids with their numbers of subscriptions. The shards scan in batches, and do other work in between.
 async fn build_client_index(node: &Node, chosen: ClientSelector) -> Vec<(Arc<str>, usize)> {
-    let matches: ClientCondition = match chosen {
-        ClientSelector::All => Arc::new(|_| true),
-        ClientSelector::Matching(matches) => matches,
+    let (sieve, matches): (_, ClientCondition) = match chosen {
+        ClientSelector::All => (None, Arc::new(|_| true)),
+        ClientSelector::Matching(sieve, matches) => (sieve, matches),
         ClientSelector::ClientId(id) => {
             let entries = node.query_all_shards(move |view| view.index_entry(&id)).await;
             return entries.into_iter().flatten().take(1).collect();
         }
     };
-    let matches = &matches;
+    let (sieve, matches) = (&sieve, &matches);
     let of_shard = |shard| async move {
-        let (mut all, mut next) = (Vec::new(), Some(0));
-        while let Some(from) = next {
-            let matches = matches.clone();
-            // A shard that is stopping has no answer.
-            let (part, further) =
-                node.query_shard(shard, move |view| view.scan_clients(from, &*matches)).await.unwrap_or_default();
-            all.extend(part);
-            next = further;
+        match sieve.clone() {
+            None => {
+                let matches = matches.clone();
+                in_steps(node, shard, move |view, from| view.scan_clients(from, &*matches)).await
+            }
+            Some(sieve) => {
+                let matches = matches.clone();
+                in_steps(node, shard, move |view, from| view.sift_clients(from, &sieve, &*matches)).await
+            }
         }
-        all
     };
     join_all((0..node.shard_count()).map(of_shard)).await.into_iter().flatten().collect()
+}
+
+async fn in_steps<Cursor: Default + Send + 'static>(
+    node: &Node,
+    shard: usize,
+    step: impl Fn(ShardView<'_>, Cursor) -> (Index, Option<Cursor>) + Clone + Send + 'static,
+) -> Index {
+    let (mut all, mut next) = (Vec::new(), Some(Cursor::default()));
+    while let Some(from) = next {
+        let step = step.clone();
+        // A shard that is stopping has no answer.
+        let (part, further) = node.query_shard(shard, move |view| step(view, from)).await.unwrap_or_default();
+        all.extend(part);
+        next = further;
+    }
+    all
 }
 
 /// Partially sorts an index: only the `limit` entries from `skip` on are sorted and at their final positions.
@@ -127,14 +155,16 @@ fn sort_range(index: &mut Index, skip: usize, limit: usize) {
     rest[..end].sort_unstable();
 }
 
-fn select_range(index: &[(Arc<str>, usize)], mut skip: usize, mut limit: usize) -> SelectedClients {
-    let count = index.iter().map(|(_, items)| items).sum();
+fn select_range(index: &[(Arc<str>, usize)], item: ListItem, mut skip: usize, mut limit: usize) -> SelectedClients {
+    let index =
+        index.iter().map(|(id, subscriptions)| (id, if item == ListItem::Clients { 1 } else { *subscriptions }));
+    let count = index.clone().map(|(_, items)| items).sum();
     let (mut ids, mut skip_in_first) = (Vec::new(), 0);
     for (id, items) in index {
         if limit == 0 {
             break;
         }
-        if skip >= *items {
+        if skip >= items {
             skip -= items;
             continue;
         }
@@ -164,7 +194,7 @@ mod tests {
             (5, 1, "d", 0),
             (6, 5, "", 0),
         ] {
-            let selected = select_range(&index, skip, limit);
+            let selected = select_range(&index, ListItem::Subscriptions, skip, limit);
             assert_eq!((selected.ids.concat(), selected.skip), (ids.to_owned(), skip_in_first), "{skip} {limit}");
             assert_eq!(selected.count, 6);
         }

@@ -28,7 +28,7 @@ impl Page {
 /// One page of a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listing<T> {
-    /// At most `limit` items. Their order is the same on all pages: by client id, by topic.
+    /// At most `limit` items. Their order is the same on all pages.
     pub items: Vec<T>,
     /// Number of items on all pages.
     pub count: usize,

@@ -95,6 +95,14 @@ async fn list(admin: &Admin, request: Request) -> Result<Reply> {
     };
     let lists = admin.node.access_control().lists();
     // Version 5 lists the last name first.
+    if part.is_none() && is_superuser.is_none() && store.namespace.is_platform() {
+        let count = lists.user_count_in(&store.group, store.kind);
+        let end = count.saturating_sub(page.skip());
+        let users = lists.users_skipping(&store.group, store.kind, end.saturating_sub(page.limit));
+        let mut items = Vec::from_iter(users.take(page.limit.min(end)).map(|(name, it)| user_json(name, &it.decode())));
+        items.reverse();
+        return Reply::page(&crate::rest::Listing { items, count }, page);
+    }
     let users: Vec<_> = lists.users_in(&store.group, store.kind).rev().filter(matches).collect();
     let listing = page.select_from(users.into_iter()).map(|(name, user)| user_json(name, &user.decode()));
     if part.is_some() { Reply::uncounted_page(&listing, page) } else { Reply::page(&listing, page) }

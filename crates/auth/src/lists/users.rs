@@ -5,6 +5,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use config::BuiltInSource;
+use model::collections::sorted::SortedSet;
 use serde::{Deserialize, Serialize};
 
 use super::{Kind, Lists, decode_json_value, record_key};
@@ -137,7 +138,7 @@ pub(super) struct Users {
 }
 
 /// The keys of the records sort like the names, so that a page of a long list needs no sort.
-type UsersByKey = BTreeMap<Arc<[u8]>, StoredUser>;
+type UsersByKey = SortedSet<(Arc<[u8]>, StoredUser)>;
 
 impl Users {
     /// An invalid record removes its user.
@@ -146,15 +147,15 @@ impl Users {
         let of_group = self.stores.entry(group.into()).or_default();
         let of_kind = of_group.entry(kind).or_default();
         let old = match user {
-            Some(user) => of_kind.insert(key.clone(), user),
-            None => of_kind.remove(key),
+            Some(user) => of_kind.replace((key.clone(), user)),
+            None => of_kind.take(key),
         };
         of_group.retain(|_, users| !users.is_empty());
         if of_group.is_empty() {
             self.stores.remove(group);
         }
         // The other reference is that of the set.
-        if let Some(last) = old.filter(|old| Arc::strong_count(&old.traits) == 2) {
+        if let Some((_, last)) = old.filter(|(_, old)| Arc::strong_count(&old.traits) == 2) {
             self.traits.remove(&last.traits);
         }
     }
@@ -169,12 +170,12 @@ impl Users {
     }
 
     pub fn len(&self) -> usize {
-        self.stores.values().flat_map(BTreeMap::values).map(BTreeMap::len).sum()
+        self.stores.values().flat_map(BTreeMap::values).map(SortedSet::len).sum()
     }
 }
 
-fn name_in_key(key: &[u8]) -> &str {
-    str::from_utf8(key).ok().and_then(|key| key.split('\0').nth(2)).unwrap_or_default()
+fn with_name((key, user): &(Arc<[u8]>, StoredUser)) -> (&str, &StoredUser) {
+    (str::from_utf8(key).ok().and_then(|key| key.split('\0').nth(2)).unwrap_or_default(), user)
 }
 
 impl Lists {
@@ -188,7 +189,15 @@ impl Lists {
     }
 
     pub fn stored_user(&self, group: &str, kind: Kind, name: &str) -> Option<&StoredUser> {
-        self.users.stores.get(group)?.get(&kind)?.get(&*User::key_in(group, kind, name))
+        self.store(group, kind)?.get(&User::key_in(group, kind, name)).map(|(_, user)| user)
+    }
+
+    fn store(&self, group: &str, kind: Kind) -> Option<&UsersByKey> {
+        self.users.stores.get(group)?.get(&kind)
+    }
+
+    pub fn user_count_in(&self, group: &str, kind: Kind) -> usize {
+        self.store(group, kind).map_or(0, SortedSet::len)
     }
 
     /// True if the default group has users.
@@ -198,8 +207,17 @@ impl Lists {
 
     /// Returns the users of one group and kind, sorted by name.
     pub fn users_in(&self, group: &str, kind: Kind) -> impl DoubleEndedIterator<Item = (&str, &StoredUser)> + use<'_> {
-        let users = self.users.stores.get(group).and_then(|of_group| of_group.get(&kind));
-        users.into_iter().flatten().map(|(key, user)| (name_in_key(key), user))
+        self.store(group, kind).into_iter().flat_map(SortedSet::iter).map(with_name)
+    }
+
+    /// Like [`Lists::users_in`]. It reads none of the skipped users.
+    pub fn users_skipping(
+        &self,
+        group: &str,
+        kind: Kind,
+        skip: usize,
+    ) -> impl Iterator<Item = (&str, &StoredUser)> + use<'_> {
+        self.store(group, kind).into_iter().flat_map(move |users| users.iter_skipping(skip)).map(with_name)
     }
 
     /// Like [`Lists::users_in`], for the names behind `after`.
@@ -209,10 +227,10 @@ impl Lists {
         kind: Kind,
         after: Option<&str>,
     ) -> impl Iterator<Item = (&str, &StoredUser)> + use<'_> {
-        let start = after.map_or(Bound::Unbounded, |name| Bound::Excluded(Arc::from(User::key_in(group, kind, name))));
-        let users = self.users.stores.get(group).and_then(|of_group| of_group.get(&kind));
-        let rest = users.map(|users| users.range::<Arc<[u8]>, _>((start, Bound::Unbounded)));
-        rest.into_iter().flatten().map(|(key, user)| (name_in_key(key), user))
+        let key = after.map(|name| User::key_in(group, kind, name));
+        let rest =
+            self.store(group, kind).map(|it| it.iter_from(key.as_deref().map_or(Bound::Unbounded, Bound::Excluded)));
+        rest.into_iter().flatten().map(with_name)
     }
 
     /// Returns the users of the default group, sorted by kind and name.

@@ -60,7 +60,9 @@ fn wrapped(program: &Path, setup: Setup<'_>, index: usize) -> Command {
 /// The last line for a key wins.
 fn ours(broker: &Broker, setup: Setup<'_>, node: &Daemon, secret: &str) -> Fallible<()> {
     place_program(&broker.program, &node.home.join("bin/emqx"))?;
-    std::os::unix::fs::symlink("emqx", node.home.join("bin/emqx_ctl"))?;
+    for name in ["bin/emqx_ctl", "bin/flockmq"] {
+        std::os::unix::fs::symlink("emqx", node.home.join(name))?;
+    }
     if setup.profile != Profile::Bare {
         let etc = broker.program.ancestors().nth(2).ok_or("the program is in no installation")?.join("etc");
         copy_tree(&etc, &node.home.join("etc")).map_err(|e| format!("{}: {e}", etc.display()))?;

@@ -1,6 +1,7 @@
 //! Requests to devices, their records, and a rule over history.
 
 use std::io::{BufRead, BufReader, Read, Write};
+use std::iter::repeat_with;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{scope, sleep};
@@ -52,7 +53,7 @@ fn requests(options: &RunOptions, cluster: &mut Cluster, period: Duration) -> Fa
         })
     };
     scope(|threads| {
-        threads.spawn(|| while !is_over.load(Ordering::Relaxed) && answer().is_ok() {});
+        threads.spawn(|| repeat_with(&mut answer).any(|turn| turn.is_err() || is_over.load(Ordering::Relaxed)));
         let measured = repeat(options, || {
             let mut times = scope(|threads| {
                 let caller = |n: usize| {

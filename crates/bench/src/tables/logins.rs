@@ -26,7 +26,7 @@ const START: &[Metric] =
 const NODE: Setup<'_> = Setup::shipped(1).needing(Needs::Login);
 const WITH_KEY: Setup<'_> = NODE.with("node.login_key_file = etc/login.key");
 /// Argon2id would take a core for an hour. Its hash is 20 bytes longer.
-const FAST_HASH: Setup<'_> = NODE.with("auth.mnesia.new_passwords = sha256");
+pub(super) const FAST_HASH: Setup<'_> = NODE.with("auth.mnesia.new_passwords = sha256");
 const MOSQUITTO: &[Kind] = &[Kind::Mosquitto];
 const LOGINS: Load = table("shipped/logins", WITH_KEY, LOGIN).beside(MOSQUITTO);
 
@@ -118,7 +118,7 @@ fn start(options: &RunOptions, cluster: &mut Cluster) -> Fallible<Metrics> {
 }
 
 /// FlockMQ imports the users. Each Mosquitto restarts with a file that has the default hash of `mosquitto_passwd`.
-fn add_users(cluster: &mut Cluster, count: usize) -> Fallible<()> {
+pub(super) fn add_users(cluster: &mut Cluster, count: usize) -> Fallible<()> {
     let lines =
         |separator| String::from_iter((0..count).map(|n| format!("{}{separator}{}\n", username(n), password(n))));
     if cluster.kind == Kind::FlockMq {
@@ -135,7 +135,7 @@ fn add_users(cluster: &mut Cluster, count: usize) -> Fallible<()> {
 }
 
 /// Returns the time from the start of the process until this device has logged in.
-fn restart(node: &mut Daemon, device: usize) -> Fallible<Duration> {
+pub(super) fn restart(node: &mut Daemon, device: usize) -> Fallible<Duration> {
     node.terminate()?;
     let begun = Instant::now();
     node.start()?;
@@ -145,11 +145,21 @@ fn restart(node: &mut Daemon, device: usize) -> Fallible<Duration> {
 
 /// Each device logs in with a persistent session, subscribes to its commands, retains its status, and leaves.
 fn announce(address: SocketAddr, devices: Range<usize>) -> Fallible<()> {
+    announce_with(address, devices, &[], b"online")
+}
+
+/// `common` are further filters.
+pub(super) fn announce_with(
+    address: SocketAddr,
+    devices: Range<usize>,
+    common: &[&str],
+    status: &[u8],
+) -> Fallible<()> {
     let mut connections = Vec::new();
     for device in devices {
         let (name, mut connection) = (username(device), open_as(address, device, &password(device), false)?);
-        wire::subscribe(&mut connection.out, Version::V4, 1, &[&format!("commands/{name}")], 1);
-        PublishTemplate::new(Version::V4, &format!("status/{name}"), 1, true, b"online").write(&mut connection.out, 2);
+        wire::subscribe(&mut connection.out, Version::V4, 1, &[&[&*format!("commands/{name}")], common].concat(), 1);
+        PublishTemplate::new(Version::V4, &format!("status/{name}"), 1, true, status).write(&mut connection.out, 2);
         connection.flush()?;
         connections.push(connection);
     }
@@ -161,7 +171,7 @@ fn announce(address: SocketAddr, devices: Range<usize>) -> Fallible<()> {
     Ok(())
 }
 
-fn open_as(address: SocketAddr, user: usize, password: &str, clean: bool) -> Fallible<BlockingConnection> {
+pub(super) fn open_as(address: SocketAddr, user: usize, password: &str, clean: bool) -> Fallible<BlockingConnection> {
     let name = username(user);
     let session = Connect { clean, keep_alive: 300, ..Connect::new(Version::V4, &name) };
     Ok(BlockingConnection::open(
@@ -171,10 +181,10 @@ fn open_as(address: SocketAddr, user: usize, password: &str, clean: bool) -> Fal
     )?)
 }
 
-fn username(user: usize) -> String {
+pub(super) fn username(user: usize) -> String {
     format!("device-{user}")
 }
 
-fn password(user: usize) -> String {
+pub(super) fn password(user: usize) -> String {
     format!("secret-{user}")
 }

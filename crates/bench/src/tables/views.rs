@@ -87,7 +87,7 @@ fn pages(
     repeat(options, || Ok(label(PAGES, positions.iter().map(time).collect::<Fallible<Vec<_>>>()?)))
 }
 
-fn median_ms(mut request: impl FnMut() -> Fallible<()>) -> Fallible<f64> {
+pub(super) fn median_ms(mut request: impl FnMut() -> Fallible<()>) -> Fallible<f64> {
     let time = |_| {
         let begun = Instant::now();
         request().map(|()| millis(begun.elapsed()))

@@ -9,6 +9,7 @@ use model::ConnId;
 use model::collections::shrink::{Shrink, remove_and_shrink};
 use model::collections::split_table::SplitTable;
 use model::collections::timers::{self, Timers};
+use model::list_index::{BucketCounts, Tags};
 use mqtt::Now;
 use slab::Slab;
 
@@ -34,6 +35,9 @@ pub struct Directory {
     last_serial: u64,
     /// Clients that are connected.
     pub(crate) connected: u64,
+    /// For the lists of operators.
+    pub(crate) tags: Tags,
+    pub(crate) counts: BucketCounts,
 }
 
 impl Index<u32> for Directory {
@@ -61,6 +65,7 @@ impl Directory {
     /// Frees the memory that is left over from a peak in the number of clients.
     pub(crate) fn shrink(&mut self) {
         self.clients.shrink();
+        self.tags.shrink();
         self.conns.truncate(self.conns.iter().rposition(|slot| *slot != NOBODY).map_or(0, |last| last + 1));
         self.conns.shrink();
         self.prune_stale_timers();
@@ -116,13 +121,22 @@ impl Directory {
         self.slot_end = self.slot_end.max(slot + 1);
         let (clients, hasher) = (&self.clients, &self.hasher);
         self.ids.part_mut(hash).insert_unique(hash, slot, |&s| hasher.hash_one(&*clients[s as usize].id));
+        let bucket = self.tag(slot);
+        self.counts.add(bucket, 1);
         slot
+    }
+
+    /// Has to follow each change of a client's user name. Returns its bucket.
+    pub(crate) fn tag(&mut self, slot: u32) -> u16 {
+        let client = &self.clients[slot as usize];
+        self.tags.set(slot, &client.id, client.username())
     }
 
     pub(crate) fn remove(&mut self, slot: u32) -> Client {
         let hash = self.hasher.hash_one(&*self[slot].id);
         let rehash = |&s: &u32| self.hasher.hash_one(&*self.clients[s as usize].id);
         remove_and_shrink(self.ids.part_mut(hash), hash, |&s| s == slot, rehash);
+        self.counts.subtract(self.tags.clear(slot), 1);
         *self.clients.remove(slot as usize)
     }
 

@@ -8,6 +8,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use model::assignment::parse_marker;
 use model::collections::shrink::Shrink;
+use model::list_index::{BucketCounts, bucket_of};
 use model::routing::groups::{Group, GroupRules, Groups, shared_key};
 use model::routing::routes::{FilterId, GroupCount, Member, Set, Table, split_shared_filter};
 use model::routing::subscription::{Subscription, Target};
@@ -43,9 +44,9 @@ pub struct Subscriptions {
     exclusive: BTreeMap<(FilterId, u32), Ticket>,
     pub(crate) assignments: Assignments,
     pub(crate) streams: StreamReads,
-    /// Number of all subscriptions.
-    pub(crate) count: u64,
-    /// Number of shared subscriptions, which are included in `count`.
+    /// The numbers of all subscriptions.
+    pub(crate) counts: BucketCounts,
+    /// Number of shared subscriptions, which are included in `counts`.
     pub(crate) shared_count: u64,
     /// True if a filter was announced after the last SUBACK began to wait for route synchronization. Other shards and nodes
     /// may not know that filter yet, so the next SUBACK must wait even if it announces nothing.
@@ -91,7 +92,7 @@ impl Subscriptions {
             exclusive: BTreeMap::new(),
             assignments: Assignments::default(),
             streams: StreamReads::default(),
-            count: 0,
+            counts: BucketCounts::default(),
             shared_count: 0,
             has_unawaited_routes: false,
         }
@@ -143,7 +144,7 @@ impl Subscriptions {
             None => self.add_plain(slot, client, filter, options, fx),
             Some(name) => self.add_member(slot, client, name, filter, options, fx),
         };
-        self.count += u64::from(added.is_new);
+        self.counts.add(bucket_of(&client.id), added.is_new.into());
         client.verdicts.reads_all = false;
         let before = match &mut client.subscriptions {
             Some(subscriptions) => subscriptions.insert(subscription),
@@ -267,7 +268,7 @@ impl Subscriptions {
 
     /// Removes a subscription from the index, after it was removed from its session.
     pub(crate) fn remove_from_index(&mut self, slot: u32, client: &Client, ended: Subscription, fx: &mut impl Effects) {
-        self.count -= 1;
+        self.counts.subtract(bucket_of(&client.id), 1);
         self.assignments.remove(slot, ended.key());
         let Some(number) = ended.group() else {
             let Some(filter) = self.index.filter_arc(ended.filter).cloned() else { return };

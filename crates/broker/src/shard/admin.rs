@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use model::access::CachedAnswer;
+use model::list_index::{BucketCounts, ListItem, ListStep, Sieve};
 use model::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
 use model::routing::routes::split_shared_filter;
 use model::{
@@ -135,17 +136,37 @@ impl Directory {
 
     /// Examines the clients in `limit` slots, starting at `from`. Returns the clients that `matches` selects, each with its
     /// number of subscriptions, and the slot at which to continue (`None` at the end).
-    pub fn scan_clients(
+    pub fn scan_clients(&self, from: u32, limit: u32, matches: impl FnMut(&ClientListFields<'_>) -> bool) -> ListStep {
+        let next = from.saturating_add(limit);
+        (self.index_entries(from..next, matches), Some(next).filter(|next| *next < self.slot_end()))
+    }
+
+    /// Like [`Directory::scan_clients`], for the clients that pass a sieve.
+    pub fn sift_clients(
         &self,
         from: u32,
-        limit: u32,
+        sieve: &Sieve,
+        matches: impl FnMut(&ClientListFields<'_>) -> bool,
+    ) -> ListStep {
+        let (slots, next) = self.tags.sift(from, sieve);
+        (self.index_entries(slots, matches), next)
+    }
+
+    fn index_entries(
+        &self,
+        slots: impl IntoIterator<Item = u32>,
         mut matches: impl FnMut(&ClientListFields<'_>) -> bool,
-    ) -> (Vec<(Arc<str>, usize)>, Option<u32>) {
-        let next = from.saturating_add(limit);
-        let clients = (from..next).filter_map(|slot| self.get(slot));
+    ) -> Vec<(Arc<str>, usize)> {
+        let clients = slots.into_iter().filter_map(|slot| self.get(slot));
         let found = clients.filter(|client| client.is_here() && matches(&client.list_fields()));
-        let found = found.map(|client| (client.id.clone(), client.subscriptions().len())).collect();
-        (found, Some(next).filter(|next| *next < self.slot_end()))
+        found.map(|client| (client.id.clone(), client.subscriptions().len())).collect()
+    }
+
+    pub fn bucket_counts<'a>(&'a self, item: ListItem, subscriptions: &'a Subscriptions) -> &'a BucketCounts {
+        match item {
+            ListItem::Clients => &self.counts,
+            ListItem::Subscriptions => &subscriptions.counts,
+        }
     }
 
     /// The subscriptions of a client; `None`: no such client.

@@ -32,6 +32,8 @@ impl Shard {
         let last_serial = std::mem::replace(&mut client.serial, serial);
         // User name and address may have changed since the last connection.
         let before = std::mem::replace(&mut client.names, pending.login_attributes().map(Box::new));
+        self.clients.tag(slot);
+        let client = &mut self.clients[slot];
         client.names.iter_mut().for_each(|names| names.start_expiry(now, epoch));
         client.verdicts = Default::default();
         client.acl_cache = None;

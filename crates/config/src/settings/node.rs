@@ -34,7 +34,7 @@ settings! {
         /// Maximum memory of the node: a size, or off for no limit. Without this line: 80 % of the memory of the host or its
         /// control group.
         max_memory: MemoryLimit = memory_limit, ["node.max_memory": ByteSizeOr["off"] @ AtOnce];
-        /// A thread with many clients pauses between its turns for up to 0.4 ms, and lets requests for replicated sessions wait for
+        /// A thread with many clients pauses between its turns for up to 0.4 ms if its core is nearly full. At any load it lets requests for replicated sessions wait for
         /// a common commit for up to 1 ms (2 ms in a cluster, 4 ms with twelve groups). That saves processor time, and delays
         /// messages by as much.
         /// Choose `off` if such a delay matters.

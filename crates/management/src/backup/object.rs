@@ -62,8 +62,8 @@ impl Member {
 }
 
 impl Object {
-    /// This blocks.
-    pub fn encode(self) -> io::Result<Vec<u8>> {
+    /// This blocks. It calls `pause` between its steps.
+    pub fn encode(self, pause: fn()) -> io::Result<Vec<u8>> {
         let Object { members, manifest } = self;
         let versioned = Versioned { format: FORMAT, release: platform::product::VERSION.into(), manifest };
         let (mut tar, json) = (tar::Builder::new(Vec::new()), serde_json::to_vec(&versioned)?);
@@ -81,7 +81,10 @@ impl Object {
             header.set_mode(0o600);
             header.set_mtime(manifest.run / 1_000);
             tar.append_data(&mut header, format!("{:08}/{name}", manifest.number), &bytes[..])?;
-            packed.write_all(&std::mem::take(tar.get_mut()))?;
+            for part in std::mem::take(tar.get_mut()).chunks(128 << 10) {
+                pause();
+                packed.write_all(part)?;
+            }
         }
         packed.finish()
     }

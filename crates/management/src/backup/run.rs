@@ -16,6 +16,7 @@ use super::taps::{self, Chunk, GroupState};
 use super::{Close, Groups, Open, ReadFile, ReadRecords, Result};
 use crate::Admin;
 use crate::query::{Query, Scope, ask_one_within};
+use crate::queue_view::background;
 
 /// An object takes no further part of a kind once it has so many bytes of that kind.
 const KIND_BYTES: usize = 4 << 20;
@@ -47,6 +48,8 @@ pub(super) struct Run {
     round_at: Instant,
     /// An object has to reach this time even if nothing changes, for instance because records were read then.
     pub wanted_until: u64,
+    /// False if its work gives way to that for clients. A continuous backup would then fall behind on a busy node.
+    is_urgent: bool,
 }
 
 enum Scan {
@@ -71,6 +74,7 @@ struct Feed {
 /// Sends the objects of an archive with all that the cluster has acknowledged so far. It ends early if nobody takes them.
 pub async fn write_archive(admin: Arc<Admin>, objects: &mpsc::Sender<Vec<u8>>) -> Result<()> {
     let (mut run, mut progress_at) = (Run::begin(admin, ARCHIVE_ROUND).await?, Instant::now());
+    run.is_urgent = false;
     while run.manifest.until == 0 {
         if let Some(object) = run.next().await? {
             objects.send(object).await.map_err(|_| "the client has gone")?;
@@ -115,6 +119,7 @@ impl Run {
             round,
             round_at: Instant::now(),
             wanted_until: 0,
+            is_urgent: true,
         })
     }
 
@@ -145,8 +150,11 @@ impl Run {
             members.iter().map(|it| it.bytes().len() as u64).sum::<u64>();
         self.manifest = Manifest { number: self.manifest.number + 1, until: self.until, ..self.manifest };
         let object = Object { members, manifest: self.manifest };
-        let encoded = spawn_blocking(|| object.encode()).await.map_err(|_| "the node stops")?;
-        encoded.map(Some).map_err(|why| why.to_string())
+        let encoded = match self.is_urgent {
+            true => spawn_blocking(|| object.encode(|| ())).await.ok(),
+            false => background::run(|| object.encode(platform::background::yield_if_busy)).await,
+        };
+        encoded.ok_or("the node stops")?.map(Some).map_err(|why| why.to_string())
     }
 
     async fn open_feeds(&mut self) -> Result<()> {

@@ -1,4 +1,4 @@
-//! The thread that reads and encodes queued messages. It has a low priority, and starts with the first job.
+//! The thread that reads and encodes queued messages, and packs archives. It has a low priority, and starts with the first job.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::LazyLock;

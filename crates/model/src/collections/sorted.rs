@@ -49,6 +49,12 @@ impl<V> Keyed for (Arc<str>, V) {
     }
 }
 
+impl<V> Keyed for (Arc<[u8]>, V) {
+    fn key(&self) -> &[u8] {
+        &self.0
+    }
+}
+
 /// A sorted set that stores its items in a list of small sorted vectors (runs).
 pub struct SortedSet<T> {
     /// The sorted chunks (runs) of the set, in ascending order. No chunk is empty.
@@ -129,6 +135,10 @@ impl<T: Keyed> SortedSet<T> {
         Some(taken)
     }
 
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> {
+        self.runs.iter().flatten()
+    }
+
     /// Items from `low` on, in order.
     pub fn iter_from<'a>(&'a self, low: Bound<&[u8]>) -> impl Iterator<Item = &'a T> + use<'a, T> {
         let (run, at) = match low {
@@ -144,7 +154,7 @@ impl<T: Keyed> SortedSet<T> {
     }
 
     /// Iterates over the items in order, without the first `skip` items. Whole chunks are skipped in one step.
-    pub(crate) fn iter_skipping(&self, skip: usize) -> impl Iterator<Item = &T> {
+    pub fn iter_skipping(&self, skip: usize) -> impl Iterator<Item = &T> {
         let (mut left, mut first) = (skip, 0);
         while let Some(run) = self.runs.get(first).filter(|run| run.len() <= left) {
             left -= run.len();

@@ -1,6 +1,6 @@
-//! Coalescing of wake-ups (ADR 0022, 0052). A wake-up costs half as much as the message that causes it. So a shard that
-//! receives single messages from many clients sleeps briefly between loop iterations, and then handles several messages at
-//! once. A commit round costs far more than a wake-up, so the requests of many quiet clients also share rounds (ADR 0092).
+//! Coalescing of wake-ups (ADR 0022). A wake-up costs half as much as the message that causes it. So a shard whose core is nearly
+//! full of single messages from many clients sleeps briefly between loop iterations, and then handles several messages at once.
+//! A commit round costs far more than a wake-up, so the requests of many quiet clients share rounds at any load (ADR 0092).
 
 use std::time::Duration;
 
@@ -19,6 +19,8 @@ const TIMER_SLACK_US: u64 = 50;
 const PERIOD_MS: u64 = 25;
 /// Minimum number of distinct clients per counting period (8,000 a second) for sleeps between loop iterations to pay off.
 const CLIENTS_MIN: u32 = 200;
+/// Minimum percentage of its time that a shard spends in its turns for it to sleep. Its wake-ups take most of the rest.
+const BUSY_PERCENT_MIN: u64 = 75;
 /// Minimum number of loop iterations per request of any one client. A client that sends more often may be waiting for each
 /// answer, so the sleeps are shortened or switched off.
 const TURNS_PER_REQUEST_MIN: u64 = 6;
@@ -48,6 +50,11 @@ pub struct WakeupCoalescer {
     interval: Option<u64>,
     /// True if the last counting period had many clients, and none that may be waiting for each answer.
     had_quiet_crowd: bool,
+    /// True if the last counting period had so many clients that the turns are timed.
+    is_timing: bool,
+    busy: Duration,
+    /// The share of the time in turns. Each period has half the weight of the next, so that one long turn causes no sleeps.
+    busy_percent: u64,
     stalls: u64,
     stalled_until: Now,
 }
@@ -66,22 +73,25 @@ impl WakeupCoalescer {
         self.reads += 1;
     }
 
-    /// Ends a loop iteration. Returns the minimum time from its start to the next one. `stalls`: see
-    /// [`broker::Shard::window_stalls`].
-    pub fn end_turn(&mut self, stalls: u64, now: Now) -> Option<Duration> {
-        let period = now.0 / PERIOD_MS;
+    /// Ends a loop iteration, which has taken `length`. Returns the time to sleep. `stalls`: see [`broker::Shard::window_stalls`].
+    pub fn end_turn(&mut self, stalls: u64, now: Now, length: impl FnOnce() -> Duration) -> Option<Duration> {
+        let (period, length) = (now.0 / PERIOD_MS, if self.is_timing { length() } else { Duration::ZERO });
         if period != self.period {
+            self.is_timing = period == self.period + 1 && self.clients >= CLIENTS_MIN;
+            let percent = (std::mem::take(&mut self.busy).as_micros() as u64 / (10 * PERIOD_MS)).min(100);
+            self.busy_percent = if self.is_timing { self.busy_percent.midpoint(percent) } else { 0 };
             self.interval = self.next_interval().filter(|_| period == self.period + 1);
             self.had_quiet_crowd = period == self.period + 1
                 && self.clients >= BATCH_CLIENTS_MIN
                 && self.most_requests <= BATCH_REQUESTS_MAX;
             (self.period, self.clients, self.reads, self.most_requests) = (period, 0, 0, 0);
         }
+        self.busy += length;
         if std::mem::replace(&mut self.stalls, stalls) != stalls {
             self.stalled_until = now.plus(STALL_MS);
         }
         let interval = self.interval.filter(|it| self.slows_no_client(*it) && now > self.stalled_until)?;
-        Some(Duration::from_micros(interval - TIMER_SLACK_US))
+        Duration::from_micros(interval - TIMER_SLACK_US).checked_sub(length)
     }
 
     /// True if many clients send and none often, so that their requests for the Raft log may wait for each other.
@@ -97,7 +107,7 @@ impl WakeupCoalescer {
     }
 
     fn next_interval(&self) -> Option<u64> {
-        if self.clients < CLIENTS_MIN {
+        if self.busy_percent < BUSY_PERCENT_MIN {
             return None;
         }
         let wanted = (READS_PER_TURN * PERIOD_MS * 1_000 / self.reads).clamp(INTERVAL_US_MIN, INTERVAL_US_MAX);
@@ -118,16 +128,33 @@ mod tests {
     const PUBLISH: u8 = kind::PUBLISH << 4;
     const PUBACK: u8 = kind::PUBACK << 4;
 
-    /// Runs one turn each millisecond for 100 ms. In each, so many of the devices send, and one more client sends `extra`.
     fn pauses(devices: usize, per_turn: usize, extra: Option<u8>) -> (WakeupCoalescer, bool) {
+        pauses_at_load(devices, per_turn, extra, |_| 900)
+    }
+
+    /// Runs one turn each millisecond for 200 ms. In each, so many of the devices send, and one more client sends `extra`.
+    fn pauses_at_load(
+        devices: usize,
+        per_turn: usize,
+        extra: Option<u8>,
+        micros: fn(u64) -> u64,
+    ) -> (WakeupCoalescer, bool) {
         let (mut shard, mut all) = (WakeupCoalescer::default(), vec![ClientActivity::default(); devices]);
-        let (mut other, mut next, mut pause) = (ClientActivity::default(), (0..devices).cycle(), None);
-        for now in 1_000..1_100 {
+        let (mut other, mut next) = (ClientActivity::default(), (0..devices).cycle());
+        for now in 900..1_100 {
             next.by_ref().take(per_turn).for_each(|device| shard.record_read(&mut all[device], PUBLISH));
             extra.into_iter().for_each(|first| shard.record_read(&mut other, first));
-            pause = shard.end_turn(0, Now(now));
+            shard.end_turn(0, Now(now), || Duration::from_micros(micros(now)));
         }
+        let pause = shard.end_turn(0, Now(1_099), Duration::default);
         (shard, pause.is_some())
+    }
+
+    #[test]
+    fn only_a_core_that_stays_nearly_full_causes_pauses() {
+        let pauses = |micros| pauses_at_load(2_000, 10, None, micros).1;
+        assert_eq!([pauses(|_| 500), pauses(|_| 700), pauses(|_| 800)], [false, false, true]);
+        assert!(!pauses(|now| if now == 1_060 { 30_000 } else { 300 }), "one turn was long");
     }
 
     #[test]
@@ -148,7 +175,7 @@ mod tests {
         let micros = |per_turn, requests| {
             let ((mut shard, _), mut client) = (pauses(2_000, per_turn, None), ClientActivity::default());
             (0..requests).for_each(|_| shard.record_read(&mut client, PUBLISH));
-            shard.end_turn(0, Now(1_100)).map(|pause| pause.as_micros())
+            shard.end_turn(0, Now(1_100), Duration::default).map(|pause| pause.as_micros())
         };
         assert_eq!([9, 16, 21, 100].map(|per_turn| micros(per_turn, 0)), [350, 210, 150, 150].map(Some));
         assert_eq!([9, 10, 19, 20].map(|requests| micros(9, requests)), [Some(350), Some(150), Some(150), None]);
@@ -167,9 +194,9 @@ mod tests {
     #[test]
     fn a_full_window_suspends_the_pauses_and_silence_ends_them() {
         let (mut shard, _) = pauses(2_000, 10, None);
-        assert!(shard.end_turn(1, Now(1_100)).is_none());
-        assert!(shard.end_turn(1, Now(1_103)).is_some());
+        assert!(shard.end_turn(1, Now(1_100), Duration::default).is_none());
+        assert!(shard.end_turn(1, Now(1_103), Duration::default).is_some());
         let (mut shard, _) = pauses(2_000, 10, None);
-        assert!(shard.end_turn(0, Now(1_200)).is_none());
+        assert!(shard.end_turn(0, Now(1_200), Duration::default).is_none());
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use broker::list_index::{BucketCounts, ListItem, Sieve};
 use broker::replica::{Replicas, SessionGroup};
 use broker::routing::linked::FilterPage;
 use broker::stats::Gauges;
@@ -14,6 +15,13 @@ const INDEX_STEP: u32 = 4_096;
 
 /// A client id with the number of its subscriptions.
 type IndexEntry = (Arc<str>, usize);
+
+/// The place at which a search goes on. Its sources are the shard, and then each group of replicated sessions.
+#[derive(Clone, Copy, Default)]
+pub struct SiftCursor {
+    source: usize,
+    from: u32,
+}
 
 /// The journals of the replicas. A query takes their files to another thread to read them.
 pub trait JournalFiles {
@@ -87,6 +95,30 @@ impl<'a> ShardView<'a> {
             self.replica.map(|replica| replica.scan_clients(from, INDEX_STEP, &mut matches)).unwrap_or_default();
         found.extend(absent);
         (found, next.or(further))
+    }
+
+    /// Like [`ShardView::scan_clients`], but it reads only the clients that pass a sieve.
+    pub fn sift_clients(
+        self,
+        SiftCursor { source, from }: SiftCursor,
+        sieve: &Sieve,
+        matches: impl FnMut(&ClientListFields<'_>) -> bool,
+    ) -> (Vec<IndexEntry>, Option<SiftCursor>) {
+        let step = match source.checked_sub(1) {
+            None => Some(self.shard.directory().sift_clients(from, sieve, matches)),
+            Some(group) => self.replica.and_then(|replica| replica.sift_clients(group, from, sieve, matches)),
+        };
+        match step {
+            Some((found, Some(from))) => (found, Some(SiftCursor { source, from })),
+            Some((found, None)) => (found, self.replica.map(|_| SiftCursor { source: source + 1, from: 0 })),
+            None => (Vec::new(), None),
+        }
+    }
+
+    pub fn bucket_counts(self, item: ListItem) -> BucketCounts {
+        let mut sum = self.shard.directory().bucket_counts(item, self.shard.subscriptions()).clone();
+        self.replica.inspect(|replica| replica.add_bucket_counts(item, &mut sum));
+        sum
     }
 
     /// Calls `visit` for the next batch of clients, with the same cursor as [`ShardView::scan_clients`].

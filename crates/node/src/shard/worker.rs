@@ -250,10 +250,10 @@ impl Worker {
             }
             let now = self.shared.clock.now();
             has_more = self.run_turn(&events, now);
-            if let Some(interval) = self.coalescing.end_turn(self.shard.window_stalls(), now)
+            let length = || self.effects.latency.turn_began().elapsed();
+            if let Some(rest) = self.coalescing.end_turn(self.shard.window_stalls(), now, length)
                 && self.shared.coalesces_wakeups.load(Ordering::Relaxed)
                 && !has_more
-                && let Some(rest) = interval.checked_sub(self.effects.latency.turn_began().elapsed())
             {
                 self.effects.traffic.coalesced += 1;
                 std::thread::sleep(rest);

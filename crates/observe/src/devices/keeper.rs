@@ -188,8 +188,7 @@ impl Keeper {
             if !counts.contains_key(owner) {
                 counts.insert(owner.to_owned(), [0; 2]);
             }
-            // This is much quicker than to read all of it.
-            let is_online = record.payload().starts_with(br#"{"online":true"#);
+            let is_online = DeviceRecord::left_at(record).is_none();
             counts.get_mut(owner).into_iter().for_each(|it| it[usize::from(is_online)] += 1);
         })
         .await;

@@ -264,7 +264,9 @@ fn a_replica_that_began_with_an_image_has_the_same_state_as_one_that_applied_all
                     && all.image().into_comparable_pieces() == late.image().into_comparable_pieces(),
                 "seed {seed}, entry {index}"
             );
-            assert_eq!((all.queued, &all.timers, &all.detached), (late.queued, &late.timers, &late.detached));
+            let detached =
+                |it: &Sessions| Vec::from_iter(it.detached.clone().into_iter().filter(|(_, it)| it.0.total() > 0));
+            assert_eq!((all.queued, &all.timers, detached(&all)), (late.queued, &late.timers, detached(&late)));
             assert_eq!((all.queued_bytes, all.session_bytes), (late.queued_bytes, late.session_bytes));
             if rng.below(30) == 0 {
                 late = copy_of(&late, rng.next_u64());

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use consensus::{NodeKey, codec};
 use model::assignment::{ASSIGNED_BYTES_MAX, LoginDigest, is_marker, parse_marker};
+use model::list_index::{BucketCounts, ListItem, ListStep, Sieve};
 use model::routing::groups::shared_key;
 use model::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
 use model::routing::routes::split_shared_filter;
@@ -117,7 +118,7 @@ impl Replicas {
         from: u32,
         limit: u32,
         mut matches: impl FnMut(&ClientListFields<'_>) -> bool,
-    ) -> (Vec<(Arc<str>, usize)>, Option<u32>) {
+    ) -> ListStep {
         let (count, next) = (self.groups().iter().count() as u32, from.saturating_add(limit));
         let (mut found, mut has_more) = (Vec::new(), false);
         for participant in self.all_participants() {
@@ -127,6 +128,27 @@ impl Replicas {
             has_more |= next / count < end;
         }
         (found, has_more.then_some(next))
+    }
+
+    /// Like [`Replicas::scan_clients`], for the sessions of the `group`th group that pass a sieve. `None` behind the last group.
+    pub fn sift_clients(
+        &self,
+        group: usize,
+        from: u32,
+        sieve: &Sieve,
+        mut matches: impl FnMut(&ClientListFields<'_>) -> bool,
+    ) -> Option<ListStep> {
+        let participant = self.all_participants().nth(group)?;
+        let (slots, next) = participant.sessions().detached_tags.sift(from, sieve);
+        let listed = slots.into_iter().filter_map(|slot| participant.listed_session_at(slot));
+        Some((listed.filter(|it| matches(&it.list_fields())).map(ListedSession::into_index_entry).collect(), next))
+    }
+
+    /// Adds the items that this node lists.
+    pub fn add_bucket_counts(&self, item: ListItem, sum: &mut BucketCounts) {
+        for (sessions, subscriptions) in self.all_participants().flat_map(Replica::listed_counts) {
+            sum.add_all(if item == ListItem::Clients { sessions } else { subscriptions });
+        }
     }
 
     /// Calls `count` for the sessions of tenants that this node answers for, connected ones too. `slots` are spread over all
@@ -414,12 +436,14 @@ impl Replica {
         if !self.session_group.is_subgroup() {
             gauges.replicated_routes += self.sessions().filters.unrouted_filter_count() as u64;
         }
-        for (_, (sessions, subscriptions)) in
-            self.sessions().detached.iter().filter(|(node, _)| self.lists_sessions_of(**node))
-        {
-            gauges.sessions += *sessions as u64;
-            gauges.subscriptions += *subscriptions as u64;
+        for (sessions, subscriptions) in self.listed_counts() {
+            gauges.sessions += sessions.total() as u64;
+            gauges.subscriptions += subscriptions.total() as u64;
         }
+    }
+
+    fn listed_counts(&self) -> impl Iterator<Item = &(BucketCounts, BucketCounts)> {
+        self.sessions().detached.iter().filter(|(node, _)| self.lists_sessions_of(**node)).map(|(_, counts)| counts)
     }
 
     fn routes(&self) -> impl Iterator<Item = (Arc<str>, NodeKey)> + Send + use<> {

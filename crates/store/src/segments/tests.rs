@@ -296,7 +296,7 @@ fn a_compaction_spares_a_follower_only_while_it_lives_and_is_near_and_the_disk_h
     ] {
         let dir = tempfile::tempdir().unwrap();
         let catalog = filled(dir.path(), 4).catalog;
-        let _follower = Some(catalog.follow(SEGMENT_BYTES)).filter(|_| is_kept);
+        let _follower = is_kept.then_some(catalog.follow(SEGMENT_BYTES));
         catalog.compact(before, &[], packing, || false).unwrap();
         assert!(catalog.read_on(0, |_, _| ()).is_err());
         assert_eq!(catalog.read_on(SEGMENT_BYTES, |_, _| ()).ok(), is_spared.then_some(2 * SEGMENT_BYTES));

@@ -1,5 +1,6 @@
 //! Filters of the list of clients, with the names and types of 4.4.
 
+use broker::list_index::{Sieve, bucket_of};
 use broker::{ClientListFields, ProtocolVersion};
 use serde::{Deserialize, Serialize};
 
@@ -121,6 +122,16 @@ impl ClientFilter {
     /// Restricts the filter to the clients of a namespace.
     pub fn within(self, namespace: &Namespace) -> ClientFilter {
         ClientFilter { namespace: namespace.clone(), ..self }
+    }
+
+    /// Returns a sieve that all matching clients pass, if a condition has one.
+    pub(super) fn sieve(&self) -> Option<Sieve> {
+        let only =
+            |one: &Option<String>, any: &[String]| one.as_ref().or(any.first().filter(|_| any.len() == 1)).cloned();
+        let bucket = only(&self.clientid, &self.clientids).map(|id| bucket_of(&self.namespace.qualify(&id)));
+        (bucket.map(|bucket| Sieve::Buckets(bucket..bucket + 1)))
+            .or_else(|| only(&self.username, &self.usernames).map(|name| Sieve::username(&name)))
+            .or_else(|| self.namespace.tenant().map(Sieve::tenant))
     }
 
     /// True if the client fulfils all conditions.

@@ -28,8 +28,9 @@ const SEARCH_LIMIT: Duration = Duration::from_secs(2);
 static SEARCHES: [Semaphore; 2] = [Semaphore::const_new(1), Semaphore::const_new(2)];
 
 #[derive(Serialize, Deserialize, JsonSchema)]
-pub struct HistoryPage {
-    pub messages: Vec<StoredMessage>,
+#[schemars(rename = "HistoryPage")]
+pub struct HistoryPage<M = StoredMessage> {
+    pub messages: Vec<M>,
     /// The values of `from` and `until` for the next page. It may follow an empty one.
     pub next: u64,
     pub until: u64,

@@ -104,6 +104,8 @@ impl Shard {
         let arrival = pending.arrival(fx.epoch(), now);
         (client.info, client.zone) = (pending.latest_connection(arrival), Arc::clone(&pending.info.zone));
         (client.names, client.expiry) = (pending.login_attributes().map(Box::new), pending.expiry_secs());
+        self.clients.tag(slot);
+        let client = &mut self.clients[slot];
         client.will = pending.will(client.mountpoint(), fx.epoch()).map(Box::new);
         let probe = if fx.pressure() >= Pressure::Admission { SessionProbe::Queue } else { SessionProbe::Session };
         let is_reduced = pending.is_reduced && !pending.clean_start;
