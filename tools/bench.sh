@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs loads on FlockMQ and on the installed peers, in turn on this host. Arguments are passed to `emqx_bench compare`.
-# ONLY=NAME,… selects loads, tables or pages, and PARTS=NAME,… some tables of one page. A full run leaves out the pages durable, routes and operations.
+# ONLY=NAME,… selects loads, tables or pages, and PARTS=NAME,… some tables of one page. A full run leaves out the pages durable, million, routes and operations.
 # ROUNDS=n repeats each load. AGAINST=DIR adds another release, and EMQX44=DIR an installation of EMQ X 4.4. ONLY=entries runs tools/bench_entries.py.
 #
 # BUILD=release measures the release instead of the quicker profile `measure`. ONLY=build ends when the programs are built.

@@ -50,6 +50,11 @@ impl Seek for LenientFile {
         self.at = self.file.seek(to)?;
         Ok(self.at)
     }
+
+    /// It saves a system call for each record of a journal.
+    fn stream_position(&mut self) -> io::Result<u64> {
+        Ok(self.at)
+    }
 }
 
 /// Whether an error indicates that a file is damaged or missing, rather than that this process cannot or must not read

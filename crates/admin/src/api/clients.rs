@@ -369,9 +369,10 @@ fn client_json(node: &str, info: broker::ClientInfo, transport: TransportDetails
         port: info.peer.port(),
         is_bridge: info.is_bridge,
         connected: info.connected,
-        created_at: local_time(info.created_at),
-        connected_at: local_time(info.connected_at),
-        disconnected_at: info.disconnected_at.map(local_time),
+        // The node that answers the request makes the texts.
+        created_at: String::new(),
+        connected_at: String::new(),
+        disconnected_at: None,
         created_at_ms: info.created_at,
         connected_at_ms: info.connected_at,
         disconnected_at_ms: info.disconnected_at,

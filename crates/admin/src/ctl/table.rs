@@ -1,6 +1,7 @@
 //! Prints any JSON document for people: a list as an aligned table, and an object as a line for each field.
 
 use std::fmt::{self, Write};
+use std::iter::repeat_n;
 
 use platform::format::local_time;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
@@ -17,13 +18,20 @@ const MISSING: &str = "-";
 /// The rows of a table, reduced to their cells.
 pub struct Table {
     columns: Vec<String>,
+    /// The names of the fields in which a path of the columns can begin.
+    fields: Vec<String>,
     rows: Vec<Vec<Option<String>>>,
 }
 
 impl Table {
     /// `columns` are paths with dots. `A?B` is the first of two that has a value. With `*` the first row gives them.
     pub fn new(columns: &str) -> Table {
+        fn prefixes(path: &str) -> impl Iterator<Item = &str> {
+            path.match_indices('.').map(|(at, _)| &path[..at]).chain([path])
+        }
+        let paths = columns.split_whitespace().filter(|it| *it != "*").flat_map(|it| it.split('?'));
         Table {
+            fields: paths.flat_map(prefixes).map(str::to_owned).collect(),
             columns: columns.split_whitespace().filter(|it| *it != "*").map(str::to_owned).collect(),
             rows: Vec::new(),
         }
@@ -40,7 +48,7 @@ impl Table {
 
     /// Like [`Table::add`], but it builds only the fields that the columns need.
     pub fn add_json(&mut self, text: &str) -> serde_json::Result<()> {
-        let item = match text.starts_with('{') && !self.columns.is_empty() {
+        let item = match text.starts_with('{') && !self.fields.is_empty() {
             true => serde_json::Deserializer::from_str(text).deserialize_map(&*self)?,
             false => serde_json::from_str(text)?,
         };
@@ -70,10 +78,7 @@ impl<'a> Visitor<'a> for &Table {
     fn visit_map<A: MapAccess<'a>>(self, mut all: A) -> Result<Value, A::Error> {
         let mut wanted = Map::new();
         while let Some(name) = all.next_key::<&str>()? {
-            let begins = |path: &str| {
-                path.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '?']))
-            };
-            if self.columns.iter().any(|paths| begins(paths) || paths.split('?').skip(1).any(begins)) {
+            if self.fields.iter().any(|it| it == name) {
                 wanted.insert(name.to_owned(), all.next_value()?);
             } else {
                 all.next_value::<IgnoredAny>()?;
@@ -209,16 +214,18 @@ fn text(name: &str, values: &[&Value]) -> Option<String> {
 }
 
 pub(super) fn align<'a, I: Iterator<Item = Vec<&'a str>>>(rows: impl Fn() -> I) -> String {
+    let width_of = |cell: &str| if cell.is_ascii() { cell.len() } else { cell.width() };
     let (mut widths, mut text) = (Vec::new(), String::new());
     for row in rows() {
         widths.resize(row.len(), 0);
-        let fitting = widths.iter_mut().zip(row).filter(|(_, cell)| cell.width() <= WIDTH_MAX);
-        fitting.for_each(|(width, cell)| *width = cell.width().max(*width));
+        let fitting = widths.iter_mut().zip(row.into_iter().map(width_of)).filter(|(_, cell)| *cell <= WIDTH_MAX);
+        fitting.for_each(|(width, cell)| *width = cell.max(*width));
     }
     for row in rows() {
         let Some((last, cells)) = row.split_last() else { continue };
         for (cell, width) in cells.iter().zip(&widths) {
-            let _ = write!(text, "{cell}{:1$}", "", width.saturating_sub(cell.width()) + 2);
+            text += cell;
+            text.extend(repeat_n(' ', width.saturating_sub(width_of(cell)) + 2));
         }
         let _ = writeln!(text, "{last}");
     }
