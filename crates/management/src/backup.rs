@@ -15,16 +15,16 @@ mod object;
 pub mod restore;
 pub mod run;
 pub mod spans;
+pub mod state;
 mod taps;
 pub mod target;
 
 use node::{BACKUP, RESTORED};
-use parking_lot::Mutex;
 
 use crate::{Admin, query_table};
-use continuous::Standing;
 use spans::Span;
-use taps::{Chunk, GroupState, Taps};
+use state::Standing;
+use taps::{Chunk, GroupState};
 
 /// The data that no backup has.
 pub const LACKS: &str = "the files in etc/ and the login key; data/loaded_plugins and data/loaded_modules; sessions and buffers that \
@@ -32,12 +32,6 @@ pub const LACKS: &str = "the files in etc/ and the login key; data/loaded_plugin
 
 /// Each error is a text for the operator.
 type Result<T> = std::result::Result<T, String>;
-
-#[derive(Default)]
-pub struct BackupState {
-    taps: Taps,
-    standing: Mutex<Standing>,
-}
 
 query_table! {
     /// The session groups of which the node has a replica.

@@ -47,7 +47,7 @@ pub struct Admin {
     pub settings_turn: tokio::sync::Mutex<()>,
     pub rules: RuleStore,
     pub transfer: Transfer,
-    pub backup: crate::backup::BackupState,
+    pub backup: crate::backup::state::BackupState,
     pub load: Mutex<LoadHistory>,
     pub usage: Arc<Mutex<UsageTable>>,
     /// The highest number of sessions in the cluster that this node has reported.

@@ -560,7 +560,8 @@ export const causes = {
     "`{name}` 位于非 JSON 文本的引号内，因此其值不会被转义",
   "the waiting records of the removed action {name} now go to this resource": "已移除动作 {name} 的等待记录现在将发往此资源",
   "the resource is disabled": "资源已停用",
-  "an API key cannot change `management.*`, `dashboard.*`, `backup.key` and `backup.target`": "API 密钥不能修改 `management.*`、`dashboard.*`、`backup.key` 和 `backup.target`",
+  "an API key cannot change `management.*`, `dashboard.*`, `backup.key` and `backup.target`":
+    "API 密钥不能修改 `management.*`、`dashboard.*`、`backup.key` 和 `backup.target`",
   "{key}: a stored secret does not follow a change of the server: set it again":
     "{key}：更换服务器后不会沿用已保存的机密，请重新设置",
 
@@ -736,6 +737,8 @@ export const causes = {
     "{word} 不是 clientid、username、peerhost、peerhost_net、clientid_re、username_re、certificate 之一",
   "a ban cannot be for all clients": "不能封禁所有客户端",
   "{who} is no address": "{who} 不是地址",
+  "{who} is not the SHA-256 of a public key in 64 hexadecimal digits. `flockmq cert revoke FILE` finds that":
+    "{who} 不是 64 位十六进制的公钥 SHA-256。`flockmq cert revoke FILE` 可以算出该值",
   "{who} is no network such as 192.0.2.0/24": "{who} 不是 192.0.2.0/24 这样的网段",
   "a regular expression has at most {n} bytes": "正则表达式最多 {n} 字节",
   "the regular expression {text} cannot be used: {+why}": "无法使用正则表达式 {text}：{+why}",

@@ -29,7 +29,8 @@ export const shared = {
   "Another node answers there, or its name is taken.": "该地址响应的是另一个节点，或节点名称已被占用。",
   "The versions of the two nodes are not compatible.": "两个节点的版本不兼容。",
   "The TLS settings between the nodes do not match.": "节点之间的 TLS 配置不一致。",
-  "One of the two clusters is a restored copy of the other. Only an empty node can join.": "其中一个集群是从另一个的备份恢复的副本。只有空节点才能加入。",
+  "One of the two clusters is a restored copy of the other. Only an empty node can join.":
+    "其中一个集群是从另一个的备份恢复的副本。只有空节点才能加入。",
   "That node is joining a cluster itself. Try again soon.": "该节点正在加入集群，请稍后重试。",
   "There is no such member, or this node is alone.": "没有该成员，或本节点未加入集群。",
   "The node cannot read the request. It may be larger than 8 MB.": "节点无法读取请求，请求可能超过 8 MB。",

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::run::Run;
 use super::spans::{self, Span};
+use super::state::Standing;
 use super::target::Target;
 use super::{AskSpans, AskStanding, Result};
 use crate::Admin;
@@ -37,17 +38,6 @@ const RUN_MS: [u64; 2] = [3_600_000, 86_400_000];
 const OBJECT_COST: u64 = 256 << 10;
 /// The id of the record with the folder of this cluster. A restored cluster lacks it, and so gets a folder of its own.
 const FOLDER: &str = "folder";
-
-/// The part of a node in the continuous backup.
-#[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Standing {
-    is_candidate: bool,
-    /// If it writes: the latest time that can be restored, or the time at which it began.
-    safe_until: Option<u64>,
-    /// True while its first run is not whole, and has not failed.
-    is_beginning: bool,
-    error: Option<String>,
-}
 
 /// The state of the continuous backup.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]

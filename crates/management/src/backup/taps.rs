@@ -14,7 +14,8 @@ use parking_lot::Mutex;
 use platform::task::spawn_blocking;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::Result;
+/// Each error is a text for the operator.
+type Result<T> = std::result::Result<T, String>;
 
 /// A tap keeps old files on the disk. So it is closed if nobody reads it for this time.
 pub(super) const IDLE_LIMIT: Duration = Duration::from_secs(120);

@@ -54,7 +54,7 @@ pub struct Progress {
     pub next: u64,
     /// The messages on which the rule has run.
     pub messages: u64,
-    /// Those of them on which its SQL or an action has failed.
+    /// The messages on which its SQL or an action has failed.
     pub failed: u64,
     /// True if the stream has lost or trimmed some of the wanted messages.
     pub has_gap: bool,
