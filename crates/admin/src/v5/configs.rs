@@ -165,7 +165,7 @@ async fn apply(admin: &Admin, request: &Request, layer: Tree, overlay: Overlay) 
     emqx5::keep_files_of_connectors(&admin.node.settings(), &mut document);
     // EMQX's operator sends its whole file, and gives it to new pods only after the answer 200.
     if request.is_api_key() && skips_read_only(request)? {
-        let withheld = edits.set.extract_if(.., |key, _| management::settings::changes::reaches_accounts(key));
+        let withheld = edits.set.extract_if(.., |key, _| management::settings::edits::reaches_accounts(key));
         notes.extend(withheld.map(|(key, _)| format!("an API key cannot change {key}")));
     }
     // All checks come before the first change.

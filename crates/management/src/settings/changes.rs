@@ -7,7 +7,7 @@ use platform::log::NOTICE;
 use serde_json::json;
 use tokio::signal::unix::Signal;
 
-use super::edits::EditRequest;
+use super::edits::{EditRequest, reaches_accounts};
 use super::report::{Fault, Faults, Outcome, Report, SettingEffect, fault_lines};
 use super::rollout::{self, ChangeRequest};
 use crate::audit::change::{Change, Details};
@@ -52,11 +52,6 @@ pub async fn losses(admin: &Admin, checked: &Report) -> Result<Losses> {
     losses.0.extend(backlog::losses(admin, &at_risk).await?.0);
     losses.0.extend(checked.lost_by_rules.iter().cloned());
     Ok(losses)
-}
-
-/// True for a setting that changes accounts, or that sends them elsewhere in a backup.
-pub fn reaches_accounts(key: &str) -> bool {
-    ["management.", "dashboard.", "backup.key", "backup.target"].iter().any(|start| key.starts_with(start))
 }
 
 pub async fn edit_settings(admin: &Admin, request: EditRequest, requester: Requester, mode: ApplyMode) -> Outcome {

@@ -214,3 +214,8 @@ fn collect_faults<'a>(checks: impl Iterator<Item = (&'a String, Result<(), Strin
     let faults: Faults = checks.filter_map(fault).take(FAULTS_MAX).collect();
     if faults.is_empty() { Ok(()) } else { Err(faults) }
 }
+
+/// True for a setting that changes accounts, or that sends them elsewhere in a backup.
+pub fn reaches_accounts(key: &str) -> bool {
+    ["management.", "dashboard.", "backup.key", "backup.target"].iter().any(|start| key.starts_with(start))
+}

@@ -84,7 +84,7 @@ impl Accounts {
     }
 
     pub fn allows_setting(self, key: &str) -> bool {
-        self == Accounts::Included || !crate::settings::changes::reaches_accounts(key)
+        self == Accounts::Included || !crate::settings::edits::reaches_accounts(key)
     }
 }
 
