@@ -34,9 +34,8 @@ settings! {
         /// Maximum memory of the node: a size, or off for no limit. Without this line: 80 % of the memory of the host or its
         /// control group.
         max_memory: MemoryLimit = memory_limit, ["node.max_memory": ByteSizeOr["off"] @ AtOnce];
-        /// A thread with many clients pauses between its turns for up to 0.4 ms if its core is nearly full. At any load it lets requests for replicated sessions wait for
-        /// a common commit for up to 1 ms (2 ms in a cluster, 4 ms with twelve groups). That saves processor time, and delays
-        /// messages by as much.
+        /// A thread with many clients pauses for up to 0.4 ms if its core is nearly full. Their requests for replicated sessions wait for
+        /// a common commit for up to 1 ms (2 ms in a cluster, 4 ms with twelve groups). That saves processor time.
         /// Choose `off` if such a delay matters.
         coalesce_wakeups: bool = flag, ["node.coalesce_wakeups": Flag = "on" @ AtOnce];
         /// Reads from and writes to many clients in one system call, by io_uring, where the system allows it. Choose `off` if a filter of

@@ -93,8 +93,8 @@ export const descriptions = {
     "节点内存上限：一个大小，off 表示不限。未设置时为主机或 cgroup 内存的 80 %。",
   "Groups among which a new cluster divides its replicated sessions. With 1 every node stores all sessions, and with 12 three nodes store each. A node follows the cluster that it joins. `emqx_ctl durable divide` divides one that is in use. A division cannot be undone.":
     "新集群把复制会话分成的组数。为 1 时每个节点保存全部会话，为 12 时每个会话由三个节点保存。节点沿用所加入集群的方式。`emqx_ctl durable divide` 可划分正在使用的集群。划分不可撤销。",
-  "A thread with many clients pauses between its turns for up to 0.4 ms if its core is nearly full. At any load it lets requests for replicated sessions wait for a common commit for up to 1 ms (2 ms in a cluster, 4 ms with twelve groups). That saves processor time, and delays messages by as much. Choose `off` if such a delay matters.":
-    "客户端很多的线程在其核心接近满载时，于两轮处理之间最多暂停 0.4 ms。在任何负载下，它都让复制会话的请求最多等待 1 ms 以合并提交（集群中为 2 ms，十二个会话组时为 4 ms）。这样节省 CPU，但消息也相应延迟。若在意此延迟请选 `off`。",
+  "A thread with many clients pauses for up to 0.4 ms if its core is nearly full. Their requests for replicated sessions wait for a common commit for up to 1 ms (2 ms in a cluster, 4 ms with twelve groups). That saves processor time. Choose `off` if such a delay matters.":
+    "客户端很多的线程在其核心接近满载时，于两轮处理之间最多暂停 0.4 ms。在任何负载下，它都让复制会话的请求最多等待 1 ms 以合并提交（集群中为 2 ms，十二个会话组时为 4 ms）。这样节省 CPU。若在意此延迟请选 `off`。",
   "Reads from and writes to many clients in one system call, by io_uring, where the system allows it. Choose `off` if a filter of system calls ends processes that try.":
     "系统允许时，用 io_uring 在一次系统调用中读写多个客户端。若系统调用过滤器会因此终止进程，请选 `off`。",
   "Choose `replicant` for a node without a lasting disk. It serves clients, but has no vote on the replicated sessions.":
