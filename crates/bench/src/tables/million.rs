@@ -31,7 +31,7 @@ const FLEET: &[Metric] = &[
 const SAVE: &[Metric] = &[lower("node_us", "CPU of the node, µs"), lower("total_us", "time of the command, µs")];
 
 pub(super) const ROWS: &[Load] = &[
-    table("million/fleet", FAST_HASH, FLEET).once().row("million", "1,000,000 devices", fleet),
+    table("million/fleet", FAST_HASH, FLEET).once().row("million-devices", "1,000,000 devices", fleet),
     table("million/stream", Setup::bare(1), SAVE).row("stream-save", "`streams read --save`, for each message", save),
 ];
 
