@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Test: the dashboard in a browser: a stream is created, and shows and plots a topic; a queue is declared, and its dead letter resent.
-# Takes: 30 s
+# Test: the dashboard in a browser: streams with their history and plots, declared queues with jobs and dead letters, and schemas.
+# Takes: 60 s
 set -euo pipefail
 . "$(dirname "$0")/dashboard/lib.sh"
-browse streams
+browse streams stream-history schemas

@@ -198,6 +198,25 @@ fn clients_have_the_numbers_of_their_messages_packets_and_bytes() {
 }
 
 #[test]
+fn the_last_administrator_stays_one_and_resets_the_password_of_another_user() {
+    let mut node = Node::new();
+    node.start();
+    let ask = |login: &str, request: &str, body: Value| send(&node, DASHBOARD, login, request, &body.to_string());
+    let (viewer, reset) = (json!({"role": "viewer"}), json!({"new_pwd": "screen-2"}));
+    let refusal = ask("admin:public", "PUT /api/v4/users/admin", viewer.clone()).json();
+    assert!(refusal["message"].as_str().unwrap().contains("only administrator"), "{refusal}");
+    ask("admin:public", "POST /api/v4/users", json!({"username": "ann", "password": "screen-1"}));
+    assert_ne!(ask("ann:screen-1", "PUT /api/v4/change_pwd/ann", reset.clone()).json()["code"], 0);
+    assert_eq!(ask("admin:public", "PUT /api/v4/change_pwd/ann", reset.clone()).json()["code"], 0);
+    assert_eq!(ask("ann:screen-2", "PUT /api/v4/users/admin", viewer.clone()).json()["code"], 0);
+    assert_eq!(ask("admin:public", "PUT /api/v4/change_pwd/ann", reset).status, 403);
+    assert_ne!(ask("ann:screen-2", "PUT /api/v4/users/ann", viewer).json()["code"], 0);
+    assert_ne!(ask("ann:screen-2", "DELETE /api/v4/users/ann", json!({})).json()["code"], 0);
+    let wrong = ask("ann:screen-2", "POST /api/v4/queues", json!({"name": "q", "filter": "t", "max_jobs": -1})).json();
+    assert!(wrong["message"].as_str().unwrap().starts_with("`-1` is not a whole number"), "{wrong}");
+}
+
+#[test]
 fn accounts_have_roles_and_a_new_password_ends_the_old_one() {
     let mut node = Node::new();
     node.start();

@@ -117,6 +117,7 @@ GET nodes/SELF/clients
 GET nodes/SELF/clients/c1
 GET nodes/SELF/clients/username/joe
 GET clients/c1/history
+GET refused_clients
 GET clients/c1/mqueue
 GET clients/c1/mqueue_messages
 GET clients/c1/mqueue_download
@@ -367,6 +368,8 @@ const DECLARED: &str = "
 GET streams
 GET streams/s
 GET streams/s/messages
+GET stream_topics
+GET decoded_payload?topic=job&payload=
 GET rules/r/replay
 DELETE rules/r/replay
 GET queues

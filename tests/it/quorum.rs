@@ -3,6 +3,7 @@
 
 mod absent;
 mod backups;
+mod browsing;
 mod buffers;
 mod crowds;
 mod dead_letters;

@@ -357,6 +357,11 @@ mod tests {
     }
 
     #[test]
+    fn a_fleet_is_measured_at_a_small_size() {
+        measure_briefly("million", "");
+    }
+
+    #[test]
     fn streams_are_measured_at_a_small_size() {
         measure_briefly("streams", "");
     }

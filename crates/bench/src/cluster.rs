@@ -21,7 +21,7 @@ use crate::stream::Layers;
 use crate::wire::Version;
 use crate::{Fallible, clients, process, tls};
 pub(crate) use broker::{Broker, Kind};
-pub(crate) use control::is_ready;
+pub(crate) use control::{ApiConnection, is_ready};
 pub(crate) use setup::{Needs, Profile, Setup};
 
 /// A start under callgrind is slow.
@@ -75,7 +75,7 @@ impl Cluster {
     }
 
     /// Joins the nodes, and waits until each knows all others.
-    fn join(&self) -> Fallible<()> {
+    pub fn join(&self) -> Fallible<()> {
         for node in &self.nodes[1..] {
             retry(|| node.control(&["cluster", "join", &self.nodes[0].name()]))?;
         }

@@ -163,6 +163,10 @@ pub(crate) const SCENARIOS: &[Load] = &[
         .with_needs(Needs::Tls),
     load("devices-tls-q1", "2,000 pairs, 5,000/s, QoS 1, TLS", THROUGHPUT, |s| devices(s, 1, 5_000.0))
         .with_needs(Needs::Tls),
+    load("devices-tls-light-q1", "2,000 pairs, 1,500/s, QoS 1, TLS", DEVICES, |s| devices(s, 1, 1_500.0))
+        .with_needs(Needs::Tls),
+    load("devices-tls-full-q1", "2,000 pairs, 15,000/s, QoS 1, TLS", DEVICES, |s| devices(s, 1, 15_000.0))
+        .with_needs(Needs::Tls),
     load("devices-ws-q0", "2,000 pairs, 10,000/s, QoS 0, WebSocket", THROUGHPUT, |s| devices(s, 0, 10_000.0))
         .with_needs(Needs::WebSocket),
     load("devices-ws-q1", "2,000 pairs, 5,000/s, QoS 1, WebSocket", THROUGHPUT, |s| devices(s, 1, 5_000.0))

@@ -129,7 +129,7 @@ pub(crate) fn integer(text: &str) -> Result<i64, String> {
         _ => (false, text),
     };
     if !all_digits(digits) {
-        return Err(format!("\"{text}\" cannot be converted to a(n) integer"));
+        return Err(format!("\"{text}\" is not a whole number"));
     }
     let magnitude = digits.parse::<i64>().unwrap_or(i64::MAX);
     Ok(if negative { -magnitude } else { magnitude })
@@ -159,7 +159,7 @@ pub(crate) fn float(text: &str) -> Result<f64, String> {
     };
     match text.parse::<f64>() {
         Ok(value) if plain => Ok(value),
-        _ => Err(format!("\"{text}\" cannot be converted to a(n) float")),
+        _ => Err(format!("\"{text}\" is not a number")),
     }
 }
 
@@ -205,7 +205,7 @@ pub fn byte_size(text: &str) -> Result<u64, String> {
     let unit = units.iter().find_map(|(unit, bits)| text.strip_suffix(unit).map(|digits| (digits, *bits)));
     let (digits, bits) = unit.unwrap_or((text, 0));
     if !all_digits(digits) {
-        return Err(format!("\"{text}\" cannot be converted to a(n) bytesize"));
+        return Err(format!("\"{text}\" is not a size such as 10MB"));
     }
     Ok(digits.parse::<u64>().unwrap_or(u64::MAX).saturating_mul(1 << bits))
 }
@@ -214,7 +214,7 @@ pub fn byte_size(text: &str) -> Result<u64, String> {
 pub(crate) fn percent(text: &str) -> Result<u8, String> {
     let digits = text.strip_suffix('%').filter(|digits| all_digits(digits));
     let Some(digits) = digits else {
-        return Err(format!("\"{text}\" cannot be converted to a(n) percent"));
+        return Err(format!("\"{text}\" is not a share such as 80%"));
     };
     match digits.parse::<u8>() {
         Ok(number) if number <= 100 => Ok(number),
@@ -224,7 +224,7 @@ pub(crate) fn percent(text: &str) -> Result<u8, String> {
 
 /// Parses an address with a port behind the last colon. An IPv6 address may be in brackets.
 pub(crate) fn parse_socket_address(text: &str) -> Result<SocketAddr, String> {
-    let bad = || format!("\"{text}\" cannot be converted to a(n) IP");
+    let bad = || format!("\"{text}\" is not an address with a port, such as 0.0.0.0:1883");
     let (host, port) = text.rsplit_once(':').ok_or_else(bad)?;
     let port = port_number(port).ok_or_else(bad)?;
     let host = host.strip_prefix('[').and_then(|inner| inner.strip_suffix(']')).unwrap_or(host);
@@ -237,7 +237,7 @@ pub fn parse_listen_address(text: &str) -> Result<ListenAddress, String> {
         return Ok(ListenAddress::Path(PathBuf::from(text)));
     }
     if all_digits(text) {
-        let port = port_number(text).ok_or_else(|| format!("\"{text}\" cannot be converted to a(n) port number"))?;
+        let port = port_number(text).ok_or_else(|| format!("\"{text}\" is not a port number"))?;
         return Ok(ListenAddress::Socket(SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), port)));
     }
     parse_socket_address(text).map(ListenAddress::Socket)
@@ -259,7 +259,7 @@ pub fn split_credentials(url: &str) -> (String, Option<(String, String)>) {
 
 /// Parses `AMOUNT,TIME`. The amount may have a unit of bytes.
 pub fn rate(text: &str) -> Result<Rate, String> {
-    let bad = || format!("\"{text}\" cannot be converted to a(n) rate such as 100KB,10s");
+    let bad = || format!("\"{text}\" is not a rate such as 100KB,10s");
     let parts = split_list(text);
     let [amount, per] = parts.as_slice() else { return Err(bad()) };
     let per = duration(per)?;
@@ -334,7 +334,7 @@ mod tests {
         assert_eq!(byte_size("2GB"), Ok(2 << 30));
         assert_eq!(byte_size("100"), Ok(100));
         for text in ["1Kb", "KB", "", "1.5MB", "-1", "1 MB", "1TB"] {
-            assert_eq!(byte_size(text), Err(format!("\"{text}\" cannot be converted to a(n) bytesize")));
+            assert_eq!(byte_size(text), Err(format!("\"{text}\" is not a size such as 10MB")));
         }
     }
 
@@ -349,7 +349,7 @@ mod tests {
     fn numbers_and_percentages_are_parsed() {
         assert_eq!(integer("-12"), Ok(-12));
         assert_eq!(integer("+7"), Ok(7));
-        assert_eq!(integer("12x"), Err("\"12x\" cannot be converted to a(n) integer".to_owned()));
+        assert_eq!(integer("12x"), Err("\"12x\" is not a whole number".to_owned()));
         assert_eq!(integer("99999999999999999999"), Ok(i64::MAX));
         assert!(integer("-").is_err());
         assert_eq!(float("0.75"), Ok(0.75));
@@ -365,7 +365,10 @@ mod tests {
         assert_eq!(parse_socket_address("127.0.0.1:1883"), Ok("127.0.0.1:1883".parse().unwrap()));
         assert_eq!(parse_socket_address(":::1883"), Ok("[::]:1883".parse().unwrap()));
         assert_eq!(parse_socket_address("[::1]:1883"), Ok("[::1]:1883".parse().unwrap()));
-        assert_eq!(parse_socket_address("1883"), Err("\"1883\" cannot be converted to a(n) IP".to_owned()));
+        assert_eq!(
+            parse_socket_address("1883"),
+            Err("\"1883\" is not an address with a port, such as 0.0.0.0:1883".to_owned())
+        );
         assert!(parse_socket_address("localhost:1883").is_err());
         assert!(parse_socket_address("127.0.0.1:70000").is_err());
         assert_eq!(parse_listen_address("8883").unwrap().to_string(), "0.0.0.0:8883");

@@ -37,8 +37,8 @@ export function urlOf(path, query = {}) {
 /** Proxies refuse addresses of 8 kB, so a longer query goes into the body. */
 const URL_LENGTH_MAX = 4_000;
 
-/** The paths of users, ACL rules and bans. Their answers warn if listeners ignore a change. */
-const STORED_ACCESS = /^(auth_|acl|banned)/;
+/** The paths whose changes may succeed only in part, such as a user that no listener asks for. */
+const WARNING_PATHS = /^(auth_|acl|banned|streams|queues)/;
 
 /** A request that failed. Its message is for operators. */
 export class ApiError extends Error {
@@ -56,16 +56,20 @@ export class ApiError extends Error {
  * @param {string} method
  * @param {string} path Without `/api/v4/`.
  * @param {{ query?: Record<string, string | number | boolean | undefined>, body?: unknown, signal?: AbortSignal, hasCode?: boolean,
- *   isExact?: boolean }} [options]
+ *   isExact?: boolean, isPrivate?: boolean }} [options]
  *   `hasCode` is false for the few answers that have no `code` if they are good. With `isExact`, `JSON.stringify` writes the
- *   numbers of the answer as the node did.
+ *   numbers of the answer as the node did. `isPrivate` keeps the query of a GET out of the logs of proxies.
  * @returns {Promise<Answer<any>>}
  */
-export async function request(method, path, { query = {}, body, signal, hasCode = true, isExact = false } = {}) {
+export async function request(
+  method,
+  path,
+  { query = {}, body, signal, hasCode = true, isExact = false, isPrivate = false } = {},
+) {
   /** @type {Response} */
   let response;
   try {
-    const isLong = method === "GET" && urlOf(path, query).length > URL_LENGTH_MAX;
+    const isLong = method === "GET" && (isPrivate || urlOf(path, query).length > URL_LENGTH_MAX);
     response = await fetch(urlOf(path, isLong ? {} : query), {
       method: isLong ? "POST" : method,
       signal,
@@ -88,7 +92,7 @@ export async function request(method, path, { query = {}, body, signal, hasCode 
       throw new ApiError(proxyFailure(response.status), response.status);
     throw new ApiError(sentence(answer || `HTTP ${response.status}`), response.status);
   }
-  if (method !== "GET" && STORED_ACCESS.test(path))
+  if (method !== "GET" && WARNING_PATHS.test(path))
     for (const text of json.warnings ?? []) note(translated(text), { isError: true });
   if (json.code === 0 || (!hasCode && !json.message)) return json;
   if (Array.isArray(json.needs_yes) && !query.yes) {

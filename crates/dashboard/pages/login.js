@@ -97,7 +97,7 @@ export function askPassword(username, known) {
   ask({
     title: t("New password of {username}", { username }),
     fields: [
-      ...(known ? [] : [old]),
+      ...(isOwn && !known ? [old] : []),
       { name: "password", label: t("New password"), type: "password", required: true, note: rule },
       { name: "again", label: t("The new password again"), type: "password", required: true },
     ],

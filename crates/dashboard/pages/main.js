@@ -3,10 +3,10 @@
 import { account, request, roleName, scope, visited } from "./api.js";
 import { html } from "./html.js";
 import { KnownPassword, Login } from "./login.js";
-import { Dialogs } from "./parts/dialog.js";
+import { closeDialogs, Dialogs, note } from "./parts/dialog.js";
 import { Preferences } from "./parts/preferences.js";
 import { translations } from "./reported.js";
-import { href, useRoute } from "./route.js";
+import { href, route, useRoute } from "./route.js";
 import { finishLogin } from "./sso.js";
 import { store, useStore } from "./store.js";
 import { render, useEffect, useRef } from "./vendor/preact.js";
@@ -19,6 +19,26 @@ const wide = store(false);
 const media = matchMedia("(min-width: 801px)");
 media.addEventListener("change", () => wide.set(media.matches));
 wide.set(media.matches);
+
+// A dialog would send its request with the tenant and the login of the next page.
+let owner = "";
+for (const source of [route, visited, account]) {
+  source.watch(() => {
+    const next = JSON.stringify([route.value.parts, scope(), account.value?.username]);
+    if (next !== owner) closeDialogs();
+    owner = next;
+  });
+}
+
+async function logout() {
+  try {
+    await request("DELETE", "auth");
+  } catch (error) {
+    const { status, message } = /** @type {import("./api.js").ApiError} */ (error);
+    if (status !== 401) return note(`${t("You are still logged in.")} ${message}`, { isError: true });
+  }
+  account.set(null);
+}
 
 function Dashboard() {
   document.documentElement.lang = useStore(language);
@@ -58,7 +78,6 @@ function Shell({ who }) {
     // The link that led here may be gone, and the focus with it.
     if (document.activeElement === document.body) document.querySelector("h1")?.focus();
   }, [place]);
-  const logout = () => request("DELETE", "auth").finally(() => account.set(null));
   const link = (/** @type {import("./views.js").View} */ one) =>
     html`<a href=${href(one.path ? [one.path] : [])} aria-current=${one === view ? "page" : undefined}>${one.title()}</a>`;
   return html`

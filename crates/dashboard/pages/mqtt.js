@@ -1,12 +1,13 @@
 /** The MQTT client of the browser. It stays connected while other pages are open. */
 
-import { account } from "./api.js";
+import { account, request } from "./api.js";
+import { formOf } from "./parts/payload.js";
 import { store } from "./store.js";
 import { t } from "./words.js";
 
 /**
  * @typedef {{ id: number, at: number, kind: "in" | "out" | "note" | "error", text?: string, topic?: string, qos?: number,
- *   retain?: boolean, payload?: Uint8Array, size?: number }} Entry
+ *   retain?: boolean, payload?: Uint8Array, size?: number, json?: string, isAsked?: boolean }} Entry `isAsked` is true once the node has been asked for `json`.
  * @typedef {{ url: string, clientId: string, username: string, password: string, version: 4 | 5, isClean: boolean,
  *   will?: import("./vendor/mqtt.js").IClientOptions["will"] }} Options
  * @typedef {0 | 1 | 2} QoS
@@ -38,6 +39,7 @@ let client;
 let waiting = [];
 let timer = 0;
 let lastId = 0;
+let isDecoding = false;
 
 /** @param {Omit<Entry, "id" | "at">} entry */
 function write(entry) {
@@ -51,8 +53,23 @@ function show() {
   if (isPaused.value || waiting.length === 0) return;
   log.set([...waiting.reverse(), ...log.value].slice(0, KEPT_MAX));
   waiting = [];
+  if (!isDecoding) decode();
 }
 isPaused.watch(show);
+
+/** Lets the node decode the binary payloads of the log, one at a time, the newest first. */
+async function decode() {
+  const isDue = (/** @type {Entry} */ { payload, size, isAsked }) =>
+    !isAsked && payload && payload.length === size && formOf(payload) === "hex";
+  isDecoding = true;
+  for (let entry = log.value.find(isDue); entry; entry = log.value.find(isDue)) {
+    entry.isAsked = true;
+    const query = { topic: entry.topic, payload: btoa(String.fromCharCode(...(entry.payload ?? []))) };
+    const json = (await request("GET", "decoded_payload", { query, isPrivate: true }).catch(() => null))?.data.json;
+    if (json !== undefined) log.set(log.value.map((one) => (one === entry ? { ...one, json } : one)));
+  }
+  isDecoding = false;
+}
 
 export function clearLog() {
   waiting = [];
@@ -131,7 +148,12 @@ export async function subscribe(filter, qos) {
     await client?.subscribeAsync(filter, { qos });
   } catch (error) {
     const { packet, message } = /** @type {Error & { packet?: { granted: number[] } }} */ (error);
-    throw new Error(reasonOf({ code: packet ? packet.granted[0] : 0x8f, message }));
+    const code = packet ? packet.granted[0] : 0x8f;
+    if ([0x80, 0x8f].includes(code) && /^(\$share\/\$stream:|\$stream\/)/.test(filter))
+      throw new Error(t("No stream has this name, or the start or the filter is wrong. The page of a stream shows its filter."));
+    if (code === 0x83 && filter.startsWith("$share/"))
+      throw new Error(t("The worker of a declared queue needs QoS 1, and a session without a clean start."));
+    throw new Error(reasonOf({ code, message }));
   }
   filters.set([...filters.value.filter((one) => one !== filter), filter]);
   write({ kind: "note", text: t("Subscribed to {filter}.", { filter }) });

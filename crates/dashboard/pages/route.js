@@ -20,6 +20,8 @@ function read() {
 const current = store(read());
 addEventListener("hashchange", () => current.set(read()));
 
+export { current as route };
+
 /** Returns the current address. */
 export const useRoute = () => useStore(current);
 

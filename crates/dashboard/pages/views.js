@@ -18,6 +18,7 @@ import { Nodes } from "./views/nodes.js";
 import { Overview } from "./views/overview.js";
 import { Plugins } from "./views/plugins.js";
 import { Rules } from "./views/rules.js";
+import { Schemas } from "./views/schemas.js";
 import { Security } from "./views/security.js";
 import { Settings } from "./views/settings.js";
 import { Streams } from "./views/streams.js";
@@ -53,6 +54,7 @@ const GROUPS = [
       { path: "devices", title: () => t("Devices"), page: Devices, audience: "all" },
       { path: "topics", title: () => t("Topics"), page: Topics, audience: "all" },
       { path: "streams", title: () => t("Streams and queues"), page: Streams, audience: "all" },
+      { path: "schemas", title: () => t("Schemas"), page: Schemas, audience: "all" },
       { path: "rules", title: () => t("Rules"), page: Rules },
       { path: "try", title: () => t("Try MQTT"), page: Try },
     ],

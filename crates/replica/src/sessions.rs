@@ -417,11 +417,11 @@ impl Sessions {
             self.declared.insert(slot, &session.facts);
             return self.enlist_workers(slot);
         }
-        self.readers.extend(AbsentReader::from_session(session).map(|reader| (slot, reader)));
+        let facts = codec::take::<ConnectionFacts<'_>>(&mut &*session.facts);
+        self.readers.extend(facts.as_ref().and_then(AbsentReader::from_facts).map(|reader| (slot, reader)));
         self.silent.extend(session.silent_since().map(|index| (session.node, index, slot)));
         self.timers.extend(session.next_timer_at().map(|at| Timer { at, slot }));
-        let username = codec::take::<ConnectionFacts<'_>>(&mut &*session.facts).and_then(|it| it.username);
-        let bucket = self.detached_tags.set(slot, &session.id, username);
+        let bucket = self.detached_tags.set(slot, &session.id, facts.and_then(|it| it.username));
         if !self.detached.contains_key(&session.node) {
             self.detached.retain(|_, (sessions, _)| sessions.total() > 0);
         }

@@ -95,19 +95,21 @@ impl Compiler<'_> {
         };
         // Only its debug form has the place.
         let file =
-            File::from_source(name, source.trim_start_matches('\u{feff}')).map_err(|it| explain(format!("{it:?}")))?;
+            File::from_source(name, source.trim_start_matches('\u{feff}')).map_err(|it| explain(name, format!("{it:?}")))?;
         self.work.check(file.file_descriptor_proto()).map_err(|why| format!("{name}: {why}"))?;
         Ok(Some(file.into()))
     }
 }
 
 /// Replaces two messages of the compiler that mislead.
-fn explain(error: String) -> String {
+fn explain(name: &str, error: String) -> String {
     match error.split_once(": ") {
         Some((place, why)) if why.contains("found 'edition'") => {
             format!("{place}: editions are not supported; use proto2 or proto3")
         }
         Some((place, "invalid group name")) => format!("{place}: an import is a relative path without `..` or `\\`"),
+        // The end of a file has no place.
+        _ if !error.starts_with(name) => format!("{name}: {error}"),
         _ => error,
     }
 }

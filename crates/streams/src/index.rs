@@ -83,13 +83,19 @@ impl IndexWriter {
 
 /// Returns the ascending positions of the blocks that may have a topic of the filter; `None` if the index is malformed.
 pub fn search(index: &[u8], filter: &str) -> Option<Vec<u64>> {
+    // `a/#` also matches `a`.
+    let prefix = filter.split(['+', '#']).next().unwrap_or_default().trim_end_matches('/');
+    search_by(index, prefix, |topic| mqtt::topic::matches(filter, topic))
+}
+
+/// The same for the topics that begin with `prefix`, and pass a test.
+pub(crate) fn search_by(index: &[u8], prefix: &str, mut passes: impl FnMut(&str) -> bool) -> Option<Vec<u64>> {
     let rest = &mut index.strip_prefix(&[FORMAT])?;
     let (positions, mut pages): (Vec<u64>, _) = (codec::take(rest)?, Vec::new());
     while !rest.is_empty() {
         pages.push((codec::take::<Raw<'_>>(rest)?.0, Section::take(rest)?));
     }
-    // `a/#` also matches `a`.
-    let prefix = filter.split(['+', '#']).next().unwrap_or_default().trim_end_matches('/').as_bytes();
+    let prefix = prefix.as_bytes();
     let first = pages.partition_point(|(topic, _)| *topic <= prefix).saturating_sub(1);
     let end = pages.partition_point(|(topic, _)| *topic < prefix || topic.starts_with(prefix));
     let of_unknown = pages.first().filter(|(topic, _)| topic.is_empty());
@@ -101,7 +107,7 @@ pub fn search(index: &[u8], filter: &str) -> Option<Vec<u64>> {
             let (common, Raw(others), count): (usize, _, usize) = codec::take(rest)?;
             topic.truncate(common);
             topic.extend_from_slice(others);
-            let may_match = || str::from_utf8(&topic).is_ok_and(|topic| mqtt::topic::matches(filter, topic));
+            let mut may_match = || str::from_utf8(&topic).is_ok_and(&mut passes);
             let (is_wanted, mut block) = (topic.is_empty() || (topic.starts_with(prefix) && may_match()), 0);
             for _ in 0..count {
                 block += usize::from(codec::take::<u16>(rest)?);

@@ -15,6 +15,7 @@
 #![forbid(unsafe_code)]
 
 pub mod block;
+pub mod browse;
 pub mod catalog;
 pub mod clock;
 mod compression;

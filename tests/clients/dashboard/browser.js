@@ -41,9 +41,10 @@ page.setDefaultTimeout(PATIENCE);
 if (process.env.PAGES)
   await page.route("**/static/**", (route) => route.fulfill({ path: `${process.env.PAGES}/${route.request().url().split("/static/")[1]}` }));
 const faults = [];
+let isCutOff = false;
 page.on("pageerror", (error) => faults.push(`${page.url()}: ${error.stack}`));
 // A request that is in flight when a login ends gets 401.
-page.on("console", (line) => line.type() === "error" && !line.text().includes("status of 401") && faults.push(`${page.url()}: ${line.text()} ${line.location().url}`));
+page.on("console", (line) => line.type() === "error" && !isCutOff && !line.text().includes("status of 401") && faults.push(`${page.url()}: ${line.text()} ${line.location().url}`));
 page.on("request", (request) => [...nodes.map((node) => new URL(node.pages).origin), ...SITES, "data:"].some((own) => request.url().startsWith(own)) || faults.push(`foreign: ${request.url()}`));
 
 const clients = [];
@@ -69,6 +70,15 @@ export const picture = (name) =>
 export async function finish() {
   await browser.close();
   assert.deepEqual(faults, []);
+}
+
+/** Runs steps while the browser reaches no node. */
+export async function withoutNetwork(run) {
+  isCutOff = true;
+  await page.context().setOffline(true);
+  await run().finally(() => page.context().setOffline(false));
+  await page.reload();
+  isCutOff = false;
 }
 
 /** Waits until a condition holds, and returns its value. */

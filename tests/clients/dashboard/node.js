@@ -18,7 +18,7 @@ await step("a listener is closed, opened and restarted, and its alarm is ended a
   await open("listeners");
   await click("Open", listener);
   await until(() => mayConnect(b, "new"));
-  await click("Restart", listener);
+  await act("Restart", listener);
   await shows("was restarted");
   await click("Reload certificates");
   await shows("All nodes have read their certificates again.");

@@ -23,7 +23,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     POST "/api/v4/users" add_user, "Adds a user of the dashboard. Fields: username, password, tags, role, tenant." (UserJson) -> Done;
     PUT "/api/v4/users/{username}" update_user, "Changes a user of the dashboard. Fields: tags, role." (UserJson) -> Done;
     DELETE "/api/v4/users/{username}" delete_user, "Removes a user of the dashboard." -> Done;
-    PUT "/api/v4/change_pwd/{username}" [Tenants] change_password, "Changes the password of a user of the dashboard. Fields: old_pwd, new_pwd." (PasswordJson) -> Done;
+    PUT "/api/v4/change_pwd/{username}" [Tenants] change_password, "Changes the password of a user of the dashboard. Fields: old_pwd, new_pwd. An administrator of the platform needs no old_pwd for another user." (PasswordJson) -> Done;
 };
 
 /// `GET /apps`. Nobody can read its secret.
@@ -201,8 +201,11 @@ async fn add_user(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn update_user(admin: &Admin, request: Request) -> Result<Answer> {
-    let change = request.body::<UserJson>()?.into_change(None);
-    write(admin, AccountKind::User, &request.path_part("username"), change, Policy::Change).await
+    let (name, change) = (request.path_part("username"), request.body::<UserJson>()?.into_change(None));
+    if change.demotes() && !request.owns_node() {
+        admin.accounts.check_other_administrator(&name)?;
+    }
+    write(admin, AccountKind::User, &name, change, Policy::Change).await
 }
 
 async fn delete_user(admin: &Admin, request: Request) -> Result<Answer> {
@@ -212,6 +215,9 @@ async fn delete_user(admin: &Admin, request: Request) -> Result<Answer> {
     }
     if admin.accounts.find(AccountKind::User, &name).is_none() {
         return Err(Refusal::emqx4_message("Username Not Found"));
+    }
+    if !request.owns_node() {
+        admin.accounts.check_other_administrator(&name)?;
     }
     admin.accounts.remove(AccountKind::User, &name).await?;
     Answer::ok()
@@ -223,9 +229,10 @@ async fn change_password(admin: &Admin, request: Request) -> Result<Answer> {
     let is_reachable = |account: &Account| request.namespace.includes(account.tenant.as_deref());
     let before = admin.accounts.find(AccountKind::User, &name).filter(is_reachable);
     let hash = before.ok_or_else(|| Refusal::emqx4_message("Username Not Found"))?.hash;
-    // Only requests on HTTP ports need the old password. The owner of the node, who uses the Unix socket, does not.
-    let old = json.old_pwd.unwrap_or_default();
-    if !request.owns_node() && !run_blocking(move || passwords::verify(&hash, old.as_bytes())).await? {
+    // Only administrators get here with the name of another user. The owner of the node uses the Unix socket.
+    let resets_other = json.old_pwd.is_none() && name != request.caller.name && !request.namespace.is_by_tenant();
+    let (is_reset, old) = (resets_other || request.owns_node(), json.old_pwd.unwrap_or_default());
+    if !is_reset && !run_blocking(move || passwords::verify(&hash, old.as_bytes())).await? {
         return Err(Refusal::emqx4_message("Username/Password error"));
     }
     let change = AccountChange::of_secret(AccountSecret::Password(json.new_pwd));

@@ -28,9 +28,11 @@ use order::{DEPTH_MAX, SortKey, SortOrder, local_sort_keys};
 const NONE: &str = "undefined";
 /// Maximum total length of the client ids in one query, in bytes. A single id may be longer.
 const ID_BYTES_MAX: usize = 16 << 10;
+/// The query parameter that asks for [`BriefClient`].
+pub(crate) const BRIEF: &str = "_brief";
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/clients" [Tenants] clients, "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, disconnected_at, mqueue_len, mqueue_bytes, mqueue_dropped). _sort names a field to sort by, and _order is asc or desc." -> Listing<Client> where FILTERS;
+    GET "/api/v4/clients" [Tenants] clients, "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, disconnected_at, mqueue_len, mqueue_bytes, mqueue_dropped). _sort names a field to sort by, and _order is asc or desc. _brief=true leaves only the columns of `clients list`." -> Listing<Client> where FILTERS;
     GET "/api/v4/clients/{clientid}" [Tenants] clients, "Finds a client on any node." -> Listing<Client>;
     GET "/api/v4/clients/username/{username}" [Tenants] clients, "Lists the clients of one user name." -> Listing<Client>;
     GET "/api/v4/nodes/{node}/clients" [Tenants] clients, "Lists the clients of one node, with the same filters." -> Listing<Client> where FILTERS;
@@ -111,6 +113,26 @@ impl Client {
             self.proto_ver = ProtoVer::Text(text);
         }
         Client { clientid: namespace.show(&self.clientid), mountpoint: namespace.show(&self.mountpoint), ..self }
+    }
+}
+
+/// A sixth of the bytes of a [`Client`].
+#[derive(Serialize)]
+struct BriefClient {
+    clientid: String,
+    username: Option<String>,
+    connected: bool,
+    node: String,
+    ip_address: String,
+    subscriptions_cnt: u64,
+    mqueue_len: u64,
+    connected_at: String,
+}
+
+impl From<Client> for BriefClient {
+    fn from(Client { clientid, username, connected, node, ip_address, counts, connected_at_ms, .. }: Client) -> Self {
+        let (ClientCounts { subscriptions_cnt, mqueue_len, .. }, connected_at) = (counts, local_time(connected_at_ms));
+        BriefClient { clientid, username, connected, node, ip_address, subscriptions_cnt, mqueue_len, connected_at }
     }
 }
 
@@ -206,6 +228,9 @@ async fn clients(admin: &Admin, request: Request) -> Result<Answer> {
         None => paging::collect_page(admin, scope, page, |part| FilterClients(wanted.clone(), part)).await?,
     };
     let mut listing = listing.map(|client| client.shown_in(namespace));
+    if request.query(BRIEF) == Some("true") {
+        return Answer::list(&listing.map(BriefClient::from), page);
+    }
     for client in &mut listing.items {
         // Times are formatted in the time zone of the node that answers the request.
         client.created_at = local_time(client.created_at_ms);

@@ -13,10 +13,30 @@ use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, quer
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/clients/{clientid}/history" [Tenants] history, "Lists the latest connects, disconnects and refusals of a client id on all nodes, the latest first." -> ClusterWideAnswer<ClientEventJson>;
+    GET "/api/v4/refused_clients" refused, "Lists the clients that the nodes have refused last, with the causes, the latest first." -> ClusterWideAnswer<RefusedClient>;
 };
 
 query_table! {
     "History" ReadHistory(client: String) -> Vec<ClientEventJson> = |admin| local_history(&admin.node, &client).await;
+    "Refused1" ReadRefused -> Vec<RefusedClient> = |admin| local_refused(&admin.node).await;
+}
+
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RefusedClient {
+    clientid: String,
+    #[serde(flatten)]
+    event: ClientEventJson,
+}
+
+async fn refused(admin: &Admin, _: Request) -> Result<Answer> {
+    let mut all = query::ask_cluster(admin, ReadRefused).await?.concat();
+    all.sort_by_key(|it| std::cmp::Reverse(it.event.at));
+    Answer::from_all_nodes(all)
+}
+
+async fn local_refused(node: &Node) -> Vec<RefusedClient> {
+    let all = node.refused_clients().await.into_iter();
+    all.map(|(clientid, event)| RefusedClient { clientid, event: event_json(event, node.name()) }).collect()
 }
 
 /// An event of a client id.

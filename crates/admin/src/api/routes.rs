@@ -46,7 +46,8 @@ pub(super) async fn replicated_routes(
     selection: RouteSelection,
 ) -> Result<Box<dyn Iterator<Item = Route> + Send>> {
     if !admin.node.is_divided() {
-        return Ok(Box::new(admin.node.replicated_routes().await.into_iter().flatten()));
+        let all = admin.node.replicated_routes().await.into_iter().flatten();
+        return Ok(Box::new(all.filter(move |(filter, _)| selection.includes(filter))));
     }
     let mut pages = Vec::new();
     for (node, mut page) in query::ask_scope(admin, Scope::Cluster, ListRoutes(selection.clone(), None)).await? {

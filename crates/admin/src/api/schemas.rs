@@ -1,13 +1,16 @@
 //! The endpoints of the schemas of payloads (ADR 0156).
 
 use ::schemas::Schema;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use management::Admin;
 use management::access::records;
 use management::manifest::settling::settle;
 use management::refusal::run_blocking;
 use management::schemas::draft::SchemaDraft;
-use management::schemas::{ListedSchema, SchemaEntry};
+use management::schemas::{Decoded, ListedSchema, SchemaEntry};
 use mqtt::tenant;
+use platform::Clock;
 use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
 
@@ -24,6 +27,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/payload_schemas/{name}" [Tenants] show, "Returns a schema with its files." -> SchemaEntry;
     PUT "/api/v4/payload_schemas/{name}" [Tenants] update, "Replaces the given fields of a schema." (SchemaEntry) -> SchemaEntry;
     DELETE "/api/v4/payload_schemas/{name}" [Tenants] delete, "Deletes a schema that no rule names." -> Done;
+    GET "/api/v4/decoded_payload" decode, "Returns a payload in Base64 as JSON, if its topic has a schema or is one of Sparkplug." -> Decoded where ["topic", "payload"];
 };
 
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
@@ -49,6 +53,13 @@ fn find(admin: &Admin, request: &Request) -> Result<(String, SchemaEntry)> {
 
 async fn show(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::data(&find(admin, &request)?.1)
+}
+
+async fn decode(admin: &Admin, request: Request) -> Result<Answer> {
+    let (schemas, topic) = (admin.integration.schemas.clone(), request.query("topic").unwrap_or_default().to_owned());
+    let payload = STANDARD.decode(request.query("payload").unwrap_or_default());
+    let payload = payload.map_err(|_| Refusal::bad_parameter("payload must be Base64"))?;
+    Answer::data(&run_blocking(move || Decoded::new(&schemas, &topic, &payload, Clock::epoch(), usize::MAX)).await?)
 }
 
 async fn compile(fields: Value) -> Result<(String, Schema)> {

@@ -17,7 +17,7 @@ use serde_json::{Map, Value, json};
 use streaming::records::{declarations, record_of};
 use streaming::{NodeLog, Overview};
 
-use self::messages::{HistoryPage, LetterCount, LetterPage, dead_letters, history, remove_letters};
+use self::messages::{HistoryPage, LetterCount, LetterPage, TopicLevel, dead_letters, history, level, remove_letters};
 use crate::rest::answer::Done;
 use crate::rest::request::parse_item;
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
@@ -28,7 +28,8 @@ pub(super) const STREAMS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/streams/{name}" [Tenants] show(Kind::Stream), "Returns a stream." -> StreamState;
     PUT "/api/v4/streams/{name}" [Tenants] update(Kind::Stream), "Changes the given limits of a stream. If that deletes messages, it needs `yes=true`." (StreamEntry) -> StreamState;
     DELETE "/api/v4/streams/{name}" [Tenants] delete(Kind::Stream), "Deletes a stream. With messages it needs `yes=true`." -> Done;
-    GET "/api/v4/streams/{name}/messages" [Tenants] history, "Reads the messages of a filter. `from` and `until` are times such as `-2h` or `2027-01-31T12:00:00Z`, or positions." -> HistoryPage where ["filter", "from", "until", "limit", "payload", "truncate"];
+    GET "/api/v4/streams/{name}/messages" [Tenants] history, "Reads the messages of a filter. `from` and `until` are times such as `-2h` or `2027-01-31T12:00:00Z`, or positions. `order=newest` begins at the end. `step` takes a few of each so many microseconds." -> HistoryPage where ["filter", "from", "until", "order", "step", "limit", "payload", "truncate"];
+    GET "/api/v4/stream_topics" [Tenants] level, "Lists one level of the topics in all streams. `prefix` is their beginning, such as `plant/`." -> TopicLevel where ["prefix"];
 };
 
 pub(super) const QUEUES: &[Endpoint] = endpoint_table! {

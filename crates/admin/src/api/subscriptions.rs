@@ -3,7 +3,7 @@
 pub mod filter;
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use serde_json::Value;
 
 use super::clients;
 use super::routes::{RouteSelection, replicated_routes};
-use crate::rest::client_index::{ClientSelector, STEP, is_client_listed, select_clients, sort_like};
+use crate::rest::client_index::{ClientSelector, STEP, is_client_listed, select_clients, sort_like, sort_range};
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
     Answer, Code, Done, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, Scope, endpoint_table, query,
@@ -309,8 +309,8 @@ pub async fn list_routes(
     let own_name = node.name().to_owned();
     // There may be millions of routes, so another thread sorts them.
     let listing = platform::task::spawn_blocking(move || {
-        let replicated: BTreeSet<_> = replicated.collect();
-        let mut routes: Vec<(Cow<'_, str>, &str, &str)> = all
+        let replicated = Vec::from_iter(replicated);
+        let routes: HashSet<(Cow<'_, str>, &str, &str)> = all
             .iter()
             .map(|(filter, node)| (&**filter, node.as_ref().map_or(&*own_name, |name| name.as_str())))
             .chain(replicated.iter().map(|(filter, node)| (&**filter, &**node)))
@@ -319,8 +319,8 @@ pub async fn list_routes(
             .filter(|(_, node, _)| wanted_node.as_ref().is_none_or(|wanted| wanted == node))
             .filter_map(|(topic, node, filter)| Some((namespace.strip_filter(topic)?, node, filter)))
             .collect();
-        routes.sort_unstable();
-        routes.dedup();
+        let mut routes = Vec::from_iter(routes);
+        sort_range(&mut routes, page.skip(), page.limit);
         page.select_from(routes.into_iter().map(|(topic, node, _)| Route { topic: topic.into(), node: node.into() }))
     });
     listing.await.map_err(|_| Refusal::node_down(node.name()))

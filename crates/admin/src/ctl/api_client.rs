@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::mpsc::sync_channel;
+use std::thread;
 use std::time::Duration;
 
 use http_body_util::{BodyExt, Full};
@@ -20,7 +22,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use tokio::runtime::Runtime;
 
-use super::failure::{Failure, Refused};
+use super::failure::{Failure, Outcome, Refused};
 use super::remote::Server;
 use crate::http::socket;
 use crate::rest::answer::TOTAL_HEADER;
@@ -139,11 +141,22 @@ impl ApiClient {
         Ok(decode::<Envelope<T>>(&self.exchange(&Method::POST, path, JSON, body)?.1)?.data)
     }
 
-    /// Gets a page of a list, and whether a further one follows. The first page is 1.
-    pub fn get_page(&mut self, path: &str, page: usize) -> Result<(Vec<Box<RawValue>>, bool), Failure> {
-        let path = with_query(path, &format!("_page={page}&_limit={PAGE_ITEMS}"));
-        let answer = self.request(&Method::GET, &path, None)?;
-        Ok((answer.data, answer.meta.hasnext))
+    /// Passes the JSON of each item of a list to `take`. Meanwhile another thread gets the next page.
+    pub fn for_each_item(&mut self, path: &str, mut take: impl FnMut(&str) -> Outcome) -> Outcome {
+        let (sender, pages) = sync_channel(1);
+        thread::scope(|threads| {
+            threads.spawn(move || {
+                for number in 1.. {
+                    let path = with_query(path, &format!("_page={number}&_limit={PAGE_ITEMS}"));
+                    let page = self.request::<Vec<Box<RawValue>>>(&Method::GET, &path, None);
+                    let has_next = page.as_ref().is_ok_and(|page| page.meta.hasnext);
+                    if sender.send(page).is_err() || !has_next {
+                        break;
+                    }
+                }
+            });
+            pages.into_iter().try_for_each(|page| page?.data.iter().try_for_each(|item| take(item.get())))
+        })
     }
 
     /// Sends a GET request whose answer is not wrapped in `code` and `data`.

@@ -15,6 +15,7 @@ use super::command::{Command, Text, Verb};
 use super::failure::{Failure, NOT_FOUND, Outcome};
 use super::table::{self, Table};
 use super::term::{Program, escape_control_characters, fill, items, printable, replace_names};
+use crate::api::clients::BRIEF;
 
 /// Interval between two progress messages.
 const REPORT_EVERY: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 2_000 });
@@ -166,25 +167,27 @@ impl CommandCall<'_> {
     /// Prints a list of any length. Only a table waits for the last page.
     fn print_pages(&mut self) -> Outcome {
         let mut table = self.columns().filter(|_| !self.json).map(Table::new);
-        let (path, mut is_empty) = (self.request()?.0, true);
-        // Nothing is written before the first page arrives, so that an earlier failure is a valid JSON document.
-        for number in 1.. {
-            let (page, has_next) = self.api.get_page(&path, number)?;
-            for item in &page {
-                match &mut table {
-                    Some(table) => table.add_json(item.get()).map_err(Failure::invalid_answer)?,
-                    None if self.json => write!(self.out, "{}\n{item}", if is_empty { '[' } else { ',' })?,
-                    None => {
-                        let item = serde_json::from_str(item.get()).map_err(Failure::invalid_answer)?;
-                        self.out.write_all(self.text_of(&item).as_bytes())?;
-                    }
-                }
-                is_empty = false;
-            }
-            if !has_next {
-                break;
-            }
+        let (mut path, mut is_empty) = (self.request()?.0, true);
+        if table.is_some() && self.command.has_brief_items {
+            path = with_query(&path, &format!("{BRIEF}=true"));
         }
+        // Nothing is written before the first page arrives, so that an earlier failure is a valid JSON document.
+        let mut api = self.api.with_new_connection();
+        let read = api.for_each_item(&path, |item| {
+            match &mut table {
+                Some(table) => table.add_json(item).map_err(Failure::invalid_answer)?,
+                None if self.json => write!(self.out, "{}\n{item}", if is_empty { '[' } else { ',' })?,
+                None => {
+                    let item = serde_json::from_str(item).map_err(Failure::invalid_answer)?;
+                    self.out.write_all(self.text_of(&item).as_bytes())?;
+                }
+            }
+            is_empty = false;
+            Ok(())
+        });
+        self.api.silent.extend(api.silent);
+        self.api.warnings.extend(api.warnings);
+        read?;
         let end = match table {
             _ if self.json && is_empty => "[]\n",
             _ if self.json => "\n]\n",

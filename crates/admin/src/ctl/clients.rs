@@ -6,7 +6,7 @@ use super::command::{Command, command};
 use super::failure::NOT_FOUND;
 use super::term::{escape_control_characters, fill};
 
-pub(crate) const LIST: Command = command("clients list", "List all clients")
+pub(crate) const LIST: Command = Command { has_brief_items: true, ..command("clients list", "List all clients") }
     .list("nodes/self/clients")
     .cluster_path("clients")
     .columns("clientid username connected node ip_address subscriptions_cnt mqueue_len connected_at")

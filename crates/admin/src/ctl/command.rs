@@ -23,6 +23,8 @@ pub(crate) struct Command {
     /// The path that `flockmq` takes instead, where EMQ X asks only one node.
     pub cluster_path: Option<&'static str>,
     pub has_pages: bool,
+    /// True if the list has a short form with all columns of the table.
+    pub has_brief_items: bool,
     /// A JSON object with the fields of the body that do not depend on the user.
     pub fields: Option<&'static str>,
     /// A JSON pointer to the part of the answer that is the result.
@@ -70,6 +72,7 @@ pub(crate) const fn command(words: &'static str, description: &'static str) -> C
         path: "",
         cluster_path: None,
         has_pages: false,
+        has_brief_items: false,
         fields: None,
         part: "",
         columns: None,

@@ -1,7 +1,7 @@
 //! Prints any JSON document for people: a list as an aligned table, and an object as a line for each field.
 
 use std::fmt::{self, Write};
-use std::iter::repeat_n;
+use std::iter::{once, repeat_n};
 
 use platform::format::local_time;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
@@ -20,7 +20,9 @@ pub struct Table {
     columns: Vec<String>,
     /// The names of the fields in which a path of the columns can begin.
     fields: Vec<String>,
-    rows: Vec<Vec<Option<String>>>,
+    /// The cells of all rows, one after the other. An empty one has no value.
+    cells: String,
+    ends: Vec<usize>,
 }
 
 impl Table {
@@ -33,7 +35,8 @@ impl Table {
         Table {
             fields: paths.flat_map(prefixes).map(str::to_owned).collect(),
             columns: columns.split_whitespace().filter(|it| *it != "*").map(str::to_owned).collect(),
-            rows: Vec::new(),
+            cells: String::new(),
+            ends: Vec::new(),
         }
     }
 
@@ -43,7 +46,10 @@ impl Table {
             self.columns =
                 if item.is_object() { fields.map(|(name, _)| name.clone()).collect() } else { vec![String::new()] };
         }
-        self.rows.push(self.columns.iter().map(|paths| paths.split('?').find_map(|path| cell(item, path))).collect());
+        for paths in &self.columns {
+            self.cells.extend(paths.split('?').find_map(|path| cell(item, path)));
+            self.ends.push(self.cells.len());
+        }
     }
 
     /// Like [`Table::add`], but it builds only the fields that the columns need.
@@ -58,13 +64,16 @@ impl Table {
 
     /// Leaves out the columns without any value.
     pub fn finish(self) -> String {
-        if self.rows.is_empty() {
+        if self.ends.is_empty() {
             return EMPTY.to_owned();
         }
-        let used = Vec::from_iter((0..self.columns.len()).filter(|at| self.rows.iter().any(|row| row[*at].is_some())));
-        let head = Vec::from_iter(self.columns.iter().map(|path| Some(heading(path))));
-        let rows = || [&head].into_iter().chain(&self.rows);
-        align(|| rows().map(|row| used.iter().map(|at| row[*at].as_deref().unwrap_or(MISSING)).collect()))
+        let cell = |at: usize| &self.cells[at.checked_sub(1).map_or(0, |before| self.ends[before])..self.ends[at]];
+        let rows = || (0..self.ends.len()).step_by(self.columns.len());
+        let used = Vec::from_iter((0..self.columns.len()).filter(|at| rows().any(|row| !cell(row + at).is_empty())));
+        let head = Vec::from_iter(used.iter().map(|at| heading(&self.columns[*at])));
+        let row =
+            |row| used.iter().map(|at| cell(row + at)).map(|it| if it.is_empty() { MISSING } else { it }).collect();
+        align(|| once(head.iter().map(String::as_str).collect()).chain(rows().map(row)))
     }
 }
 
@@ -179,6 +188,9 @@ fn cell(item: &Value, path: &str) -> Option<String> {
             },
         }
     }
+    if let Some(value) = item.get(path) {
+        return text(path, &[value]);
+    }
     let mut found = Vec::new();
     select(item, path, &mut found);
     text(path, &found)
@@ -207,6 +219,11 @@ fn text(name: &str, values: &[&Value]) -> Option<String> {
             None => escape_control_characters(value["message"].as_str().unwrap_or(&value.to_string())),
         }),
     };
+    if let [value] = values
+        && !value.is_array()
+    {
+        return one(value);
+    }
     let flat = values.iter().flat_map(|value| value.as_array().map_or(std::slice::from_ref(*value), Vec::as_slice));
     let mut texts = Vec::from_iter(flat.filter_map(one));
     texts.dedup();

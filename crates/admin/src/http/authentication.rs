@@ -54,8 +54,8 @@ pub(crate) struct Authenticator {
 pub(crate) enum AuthFailure {
     /// The credentials are missing or wrong.
     Unknown,
-    /// The well-known default password was sent from another host. The text says how to set another password.
-    KnownPassword(String),
+    /// The password is right, but opens nothing. The text says why.
+    Barred(String),
     /// Too many wrong passwords came from this address. The value is the number of seconds that it has to wait.
     Paused(u64),
 }
@@ -64,7 +64,7 @@ impl IntoResponse for AuthFailure {
     fn into_response(self) -> Response {
         match self {
             AuthFailure::Unknown => unauthorized("UNAUTHORIZED"),
-            AuthFailure::KnownPassword(advice) => unauthorized(&advice),
+            AuthFailure::Barred(advice) => unauthorized(&advice),
             AuthFailure::Paused(seconds) => too_many_requests("Too many wrong passwords from this address.", seconds),
         }
     }
@@ -92,7 +92,7 @@ impl Authenticator {
         headers: &HeaderMap,
     ) -> Result<Principal, AuthFailure> {
         let (is_local, peer) = (is_local(peer, headers), client_address(&self.admin, peer, headers));
-        let account = self.admin.accounts.find_admitted(kind, name);
+        let account = self.admin.accounts.find(kind, name).filter(|it| it.may_log_in(platform::Clock::epoch_secs()));
         let hash = account.as_ref().map(|account| account.hash.clone()).unwrap_or_default();
         let attempt = LoginAttempt::new(&self.secret, peer, name, password, &hash);
         if !self.guard.lock().is_verified(&attempt) {
@@ -116,9 +116,12 @@ impl Authenticator {
             }
         }
         if password == KNOWN_PASSWORD && !is_local {
-            return Err(AuthFailure::KnownPassword(default_password_advice(kind, name)));
+            return Err(AuthFailure::Barred(default_password_advice(kind, name)));
         }
         let account = account.ok_or(AuthFailure::Unknown)?;
+        if !self.admin.accounts.has_active_tenant(&account) {
+            return Err(AuthFailure::Barred("The tenant of this account is suspended.".to_owned()));
+        }
         Ok(Principal::new(kind, name, account))
     }
 
@@ -301,7 +304,7 @@ pub(super) async fn check_login(
             ([(header::SET_COOKIE, cookie)], Json(json!({"code": 0, "data": data}))).into_response()
         }
         Err(AuthFailure::Unknown) => refuse("Username/Password error"),
-        Err(AuthFailure::KnownPassword(advice)) => refuse(&advice),
+        Err(AuthFailure::Barred(advice)) => refuse(&advice),
         Err(refused) => refused.into_response(),
     }
 }

@@ -75,7 +75,7 @@ pub fn for_socket(admin: &Arc<Admin>) -> Router {
 
 /// Middleware that writes change requests on the Unix socket to the audit log.
 async fn audit_socket_request(State(admin): State<Arc<Admin>>, mut request: HttpRequest, next: Next) -> Response {
-    let owner = Principal::owner(request.extensions().get::<HostUser>().map(HostUser::name).unwrap_or_default());
+    let owner = Principal::owner(request.extensions().get::<HostUser>().map(|it| it.0.clone()).unwrap_or_default());
     let author = audit::Author::new(&owner, request.uri(), "socket".to_owned());
     request.extensions_mut().insert(owner);
     audit::audited(&admin, author, request, |request| next.run(request)).await

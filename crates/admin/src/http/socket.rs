@@ -209,23 +209,23 @@ pub async fn serve(socket: ControlSocket, router: Router, stop: impl Future<Outp
 /// Returns the caller if that is the owner of the node, or root. The permissions of the file ensure the same, but somebody may
 /// have changed them.
 fn allowed_user(stream: &UnixStream, owner: u32) -> Option<HostUser> {
-    stream.peer_cred().ok().map(|peer| peer.uid()).filter(|uid| [owner, 0].contains(uid)).map(HostUser)
+    stream.peer_cred().ok().map(|peer| peer.uid()).filter(|uid| [owner, 0].contains(uid)).map(HostUser::new)
 }
 
-/// The operating system user at the other end of a Unix socket connection.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct HostUser(u32);
+/// The name of the operating system user at the other end of a Unix socket connection.
+#[derive(Debug, Clone)]
+pub(super) struct HostUser(pub String);
 
 impl HostUser {
-    /// Returns the user name from `/etc/passwd`, or the uid if it has no entry.
-    pub fn name(&self) -> String {
+    /// Takes the name from `/etc/passwd`, or the uid if it has no entry.
+    fn new(uid: u32) -> HostUser {
         let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
         let of_line = |line: &str| {
             let mut fields = line.split(':');
             let (name, id) = (fields.next()?, fields.nth(1)?);
-            (id.parse() == Ok(self.0)).then(|| name.to_owned())
+            (id.parse() == Ok(uid)).then(|| name.to_owned())
         };
-        users.lines().find_map(of_line).unwrap_or_else(|| format!("uid {}", self.0))
+        HostUser(users.lines().find_map(of_line).unwrap_or_else(|| format!("uid {uid}")))
     }
 }
 

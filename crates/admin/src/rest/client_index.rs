@@ -142,7 +142,7 @@ async fn in_steps<Cursor: Default + Send + 'static>(
 }
 
 /// Partially sorts an index: only the `limit` entries from `skip` on are sorted and at their final positions.
-fn sort_range(index: &mut Index, skip: usize, limit: usize) {
+pub fn sort_range(index: &mut [impl Ord], skip: usize, limit: usize) {
     if skip >= index.len() {
         return;
     }

@@ -33,8 +33,8 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of users or rules in one request from the account of a tenant. Each costs a count of the existing ones.
 const TENANT_ITEMS_MAX: usize = 1_000;
 
-/// Query parameters that are not filters: those for paging, and the cache-busting names that HTTP libraries add.
-const NO_FILTERS: [&str; 8] = ["_page", "_limit", "_", "_t", "t", "ts", "timestamp", "nocache"];
+/// Query parameters that are not filters: those for the size of a page, and the cache-busting names that HTTP libraries add.
+const NO_FILTERS: [&str; 9] = ["_page", "_limit", "_brief", "_", "_t", "t", "ts", "timestamp", "nocache"];
 
 /// Marks a request on an HTTP port, whose answer must have the exact format of EMQ X 4.4. Holds the port's kind of account.
 #[derive(Debug, Clone, Copy)]
@@ -292,12 +292,40 @@ impl Request {
 
 /// Returns the refusal of a body that cannot be parsed.
 pub fn json_refusal(error: serde_json::Error) -> Refusal {
-    let text = error.to_string();
+    let text = in_plain_words(&error.to_string());
     match error.classify() {
         serde_json::error::Category::Data if text.starts_with("missing field") => Refusal::missing_parameter(text),
         serde_json::error::Category::Data => Refusal::bad_parameter(text),
         _ => Refusal::new(Code::NotJson, "not_json", format!("the body is not JSON: {text}")),
     }
+}
+
+/// Rewords what serde says about a wrong value, such as ``invalid value: integer `-1`, expected u32``.
+fn in_plain_words(error: &str) -> String {
+    let wrong = error.strip_prefix("invalid type: ").or(error.strip_prefix("invalid value: "));
+    let Some((found, expected)) = wrong.and_then(|rest| rest.rsplit_once(", expected ")) else {
+        return error.to_owned();
+    };
+    let kinds = ["integer ", "floating point ", "string ", "boolean "];
+    let found = match kinds.iter().find_map(|kind| found.strip_prefix(kind)).unwrap_or(found) {
+        "sequence" => "a list",
+        "map" => "an object",
+        value => value,
+    };
+    let expected = match expected.split(" at line ").next().unwrap_or_default() {
+        "u8" => "a whole number from 0 to 255",
+        "u16" => "a whole number from 0 to 65535",
+        "u32" => "a whole number from 0 to 4294967295",
+        "u64" | "usize" => "a whole number from 0 on",
+        "i32" | "i64" => "a whole number",
+        "f64" => "a number",
+        "a string" => "a text",
+        "a boolean" => "true or false",
+        "a sequence" => "a list",
+        other if other == "a map" || other.starts_with("struct ") => "an object",
+        other => other,
+    };
+    format!("{found} is not {expected}")
 }
 
 /// Returns the message about a filter that a path does not have.
@@ -353,5 +381,5 @@ pub(crate) fn present<'de, D: Deserializer<'de>>(field: D) -> std::result::Resul
 
 /// Deserializes one item of a list in a request body.
 pub(crate) fn parse_item<T: DeserializeOwned>(item: Value) -> Result<T> {
-    serde_json::from_value(item).map_err(|error| Refusal::bad_parameter(error.to_string()))
+    serde_json::from_value(item).map_err(|error| Refusal::bad_parameter(in_plain_words(&error.to_string())))
 }

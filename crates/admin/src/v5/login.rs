@@ -70,7 +70,7 @@ fn unauthorized(code: &'static str, message: &str) -> Error {
 fn login_error(failure: AuthFailure, code: &'static str, message: &str) -> Error {
     match failure {
         AuthFailure::Unknown => unauthorized(code, message),
-        AuthFailure::KnownPassword(advice) => unauthorized(code, &advice),
+        AuthFailure::Barred(advice) => unauthorized(code, &advice),
         AuthFailure::Paused(seconds) => too_many_requests("Too many wrong passwords from this address.", seconds),
     }
 }

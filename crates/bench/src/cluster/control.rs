@@ -1,7 +1,7 @@
 //! The steps of an operator on a node of FlockMQ.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -15,6 +15,25 @@ use crate::daemon::{Daemon, output_of, retry};
 use crate::disk::place_program;
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A connection to the API that stays open.
+pub(crate) struct ApiConnection(BufReader<UnixStream>);
+
+impl ApiConnection {
+    pub fn open(node: &Daemon) -> io::Result<ApiConnection> {
+        Ok(ApiConnection(BufReader::new(UnixStream::connect(node.data_dir().join("ctl.sock"))?)))
+    }
+
+    /// Returns the body of the answer.
+    pub fn post(&mut self, path: &str, body: &Value) -> Fallible<String> {
+        let (socket, body) = (&mut self.0, body.to_string());
+        let head = format!("POST {path} HTTP/1.1\r\nHost: node\r\nContent-Length: {}\r\n\r\n", body.len());
+        socket.get_mut().write_all((head + &body).as_bytes())?;
+        let lines = socket.lines().map_while(Result::ok).take_while(|line| !line.is_empty());
+        let length = lines.filter_map(|line| line.strip_prefix("content-length: ")?.parse::<u64>().ok()).last();
+        Ok(io::read_to_string(socket.take(length.ok_or("an answer has no length")?))?)
+    }
+}
 
 impl Daemon {
     pub fn name(&self) -> String {

@@ -1,8 +1,6 @@
 //! Requests to devices, their records, and a rule over history.
 
-use std::io::{BufRead, BufReader, Read, Write};
 use std::iter::repeat_with;
-use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
@@ -10,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use crate::clients::{await_packets, client_id, open, own_topic, publish};
-use crate::cluster::{Cluster, Setup};
+use crate::cluster::{ApiConnection, Cluster, Setup};
 use crate::daemon::{Daemon, retry};
 use crate::fleet::{ClientSpec, connect_all, disconnect_all};
 use crate::load::{Load, Metric, Metrics, RunOptions, higher, label, lower, millis, noted, ratio, repeat, table};
@@ -76,18 +74,12 @@ fn requests(options: &RunOptions, cluster: &mut Cluster, period: Duration) -> Fa
 
 /// Sends one request after the other, at most one in each `period`. Returns the time of each.
 fn ask(node: &Daemon, caller: usize, period: Duration, time: Duration) -> Fallible<Vec<Duration>> {
-    let mut socket = BufReader::new(UnixStream::connect(node.data_dir().join("ctl.sock"))?);
+    let mut api = ApiConnection::open(node)?;
     let (first, mut times) = (Instant::now() + period * caller as u32 / CALLERS as u32, Vec::new());
     while first.elapsed() < time {
         sleep((first + period * times.len() as u32).saturating_duration_since(Instant::now()));
         let (mark, begun) = (format!("{caller}-{}", times.len()), Instant::now());
-        let body = json!({"topic": own_topic(caller), "payload": mark}).to_string();
-        let head =
-            format!("POST /api/v4/mqtt/request HTTP/1.1\r\nHost: node\r\nContent-Length: {}\r\n\r\n", body.len());
-        socket.get_mut().write_all((head + &body).as_bytes())?;
-        let lines = (&mut socket).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
-        let length = lines.filter_map(|line| line.strip_prefix("content-length: ")?.parse::<u64>().ok()).last();
-        let answer = std::io::read_to_string((&mut socket).take(length.ok_or("an answer has no length")?))?;
+        let answer = api.post("/api/v4/mqtt/request", &json!({"topic": own_topic(caller), "payload": mark}))?;
         times.push(begun.elapsed());
         if !answer.contains(&format!(r#""payload":"{mark}""#)) {
             return Err(format!("the request {mark} has got {answer}").into());

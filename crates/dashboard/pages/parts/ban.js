@@ -17,10 +17,10 @@ export function banTerms() {
   };
 }
 
-/** @param {string} who @param {Record<string, string>} values `as`, and the fields of `banTerms`. */
-export function sendBan(who, { as, length, reason }) {
+/** @param {string} who @param {Record<string, string>} values `as`, `tenant`, and the fields of `banTerms`. */
+export function sendBan(who, { as, tenant, length, reason }) {
   const until = length ? Math.floor(Date.now() / 1000) + Number(length) : null;
-  return request("POST", "banned", { body: { as, who, until, reason, by: account.value?.username } });
+  return request("POST", "banned", { query: { _tenant: tenant }, body: { as, who, until, reason, by: account.value?.username } });
 }
 
 /**

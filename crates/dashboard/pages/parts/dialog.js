@@ -9,7 +9,7 @@ import { t } from "../words.js";
 /**
  * A field of a form.
  * @typedef {{ name: string, label: string, type?: "text" | "password" | "number" | "select" | "checkbox" | "area" | "file" | "date",
- *   value?: string, choices?: { value: string, label: string }[], note?: string, required?: boolean }} Field
+ *   value?: string, choices?: { value: string, label: string }[], note?: string, required?: boolean, keepsBlanks?: boolean }} Field
  */
 
 /**
@@ -28,6 +28,11 @@ let lastNote = 0;
 
 /** Opens a dialog. @param {Prompt} asked */
 export const ask = (asked) => current.set(asked);
+
+export function closeDialogs() {
+  question.set(null);
+  current.set(null);
+}
 
 /** Shows the data that a request would delete. Returns true if the operator consents. @param {string[]} losses @returns {Promise<boolean>} */
 export const askConsent = (losses) =>
@@ -61,11 +66,11 @@ export async function change(change, done) {
 
 /** @param {{ field: Field }} props */
 export function Input({ field }) {
-  const { name, label, type = "text", value = "", choices = [], note, required } = field;
+  const { name, label, type = "text", value = "", choices = [], note, required, keepsBlanks } = field;
   if (type === "checkbox") {
     return html`<label class="check"><input type="checkbox" name=${name} defaultChecked=${value === "true"} /> ${label}</label>`;
   }
-  const rest = { name, required, autocomplete: "off" };
+  const rest = { name, required, autocomplete: "off", multiple: type === "file", "data-keeps-blanks": keepsBlanks };
   return html`
     <label class="field">
       <span>${label}</span>
@@ -81,13 +86,17 @@ export function Input({ field }) {
   `;
 }
 
-/** The values of a form. Unchecked boxes are `false`. @param {HTMLFormElement} form @returns {Record<string, string>} */
+/**
+ * The values of a form. Unchecked boxes are `false`. A line of text loses the blanks around it, which come with pasted names.
+ * @param {HTMLFormElement} form @returns {Record<string, string>}
+ */
 export function valuesOf(form) {
   const inputs = [...form.elements].filter((one) => "name" in one && one.name);
   return Object.fromEntries(
     inputs.map((one) => {
       const input = /** @type {HTMLInputElement} */ (one);
-      return [input.name, input.type === "checkbox" ? String(input.checked) : input.value];
+      if (input.type === "checkbox") return [input.name, String(input.checked)];
+      return [input.name, input.type === "text" && !("keepsBlanks" in input.dataset) ? input.value.trim() : input.value];
     }),
   );
 }

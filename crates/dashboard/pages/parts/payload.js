@@ -23,13 +23,19 @@ export function payloadText(bytes, form) {
 /** Levels of JSON that are indented. A device may send thousands. */
 const LEVELS_MAX = 40;
 
-/** Returns JSON with a line for each value. Numbers keep all their digits, which JSON.stringify rounds. @param {string} text */
-export function indented(text) {
+/** @param {string} text */
+export function isJson(text) {
   try {
     JSON.parse(text);
+    return true;
   } catch {
-    return text;
+    return false;
   }
+}
+
+/** Returns JSON with a line for each value. Numbers keep all their digits, which JSON.stringify rounds. @param {string} text */
+export function indented(text) {
+  if (!isJson(text)) return text;
   let level = 0;
   const line = () => `\n${"  ".repeat(Math.min(level, LEVELS_MAX))}`;
   return text.trim().replace(/"(?:[^"\\]|\\.)*"|[[{]\s*[\]}]|[[{\]},:]|\s+/g, (part) => {

@@ -119,6 +119,16 @@ const OrderChoice = ({ heads, order, onOrder }) => html`
 `;
 
 /**
+ * Buttons for a list whose pages begin at cursors. `passed` has those of the pages after the first.
+ * @param {{ passed: string[], next?: string | false, onChange: (passed: string[]) => void }} props
+ */
+export function CursorPager({ passed, next, onChange }) {
+  const meta = { page: passed.length + 1, limit: ROWS, count: -1, hasnext: Boolean(next) };
+  const turn = (/** @type {number} */ page) => onChange(page > meta.page ? [...passed, next || ""] : passed.slice(0, -1));
+  return html`<${Pager} meta=${meta} onPage=${turn} />`;
+}
+
+/**
  * Buttons for the pages of a long list.
  * @param {{ meta?: { page: number, limit: number, count: number, hasnext: boolean }, onPage: (page: number) => void }} props
  */

@@ -12,6 +12,7 @@ import { RuleList } from "./access/rule-list.js";
 import { AclRules } from "./access/rules.js";
 import { SourceEditor } from "./access/source-editor.js";
 import { Users } from "./access/users.js";
+import { checkAccess } from "./why.js";
 
 /** True for the address of a source's form. Sources belong to the platform. @param {string} tab @param {string} [name] */
 const isEditor = (tab, name) => !scope() && (tab === "new" || (tab === "sources" && Boolean(name)));
@@ -45,7 +46,7 @@ function Tabbed({ title, path, tabs, tab = "" }) {
   const current = Object.hasOwn(tabs, tab) ? tab : Object.keys(tabs)[0];
   const titles = Object.entries(tabs).map(([name, { title }]) => ({ name, title }));
   return html`
-    <${Page} title=${title}>
+    <${Page} title=${title} actions=${!scope() && html`<button onClick=${() => checkAccess()}>${t("Check access")}</button>`}>
       <${Tabs} tabs=${titles} current=${current} href=${(/** @type {string} */ name) => href([path, name])} />
       ${tabs[current].page}
     <//>

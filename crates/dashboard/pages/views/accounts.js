@@ -6,6 +6,7 @@ import { time } from "../format.js";
 import { html } from "../html.js";
 import { askPassword } from "../login.js";
 import { timeColumn } from "../parts/columns.js";
+import { Copyable } from "../parts/copy.js";
 import { ask, note } from "../parts/dialog.js";
 import { choices } from "../parts/filters.js";
 import { List } from "../parts/list.js";
@@ -248,28 +249,10 @@ const randomHex = (bytes) =>
 
 /** Shows a key with its secret. The node keeps only the hash of the secret. @param {string} id @param {string} secret */
 function showSecret(id, secret) {
-  const copy = async (/** @type {Event} */ event) => {
-    const input = /** @type {HTMLInputElement} */ (
-      /** @type {HTMLElement} */ (event.target).parentElement?.querySelector("input")
-    );
-    input.select();
-    // Browsers offer the clipboard only to encrypted pages.
-    if (navigator.clipboard) await navigator.clipboard.writeText(input.value);
-    else document.execCommand("copy");
-    note(t("Copied."));
-  };
-  const line = (/** @type {string} */ label, /** @type {string} */ value) => html`
-    <div class="field">
-      <span>${label}</span>
-      <div class="inline">
-        <input class="code" readonly value=${value} aria-label=${label} />
-        <button type="button" aria-label=${`${t("Copy")}: ${label}`} onClick=${copy}>${t("Copy")}</button>
-      </div>
-    </div>
-  `;
   ask({
     title: t("Secret of {id}", { id }),
-    text: html`<p>${t("Copy it now. It is not shown again.")}</p>${line(t("API key"), id)}${line(t("Secret"), secret)}`,
+    text: html`<p>${t("Copy it now. It is not shown again.")}</p>
+      <${Copyable} label=${t("API key")} value=${id} /><${Copyable} label=${t("Secret")} value=${secret} />`,
     yes: t("Done"),
   });
 }

@@ -149,7 +149,9 @@ function importFile({ filename, node }) {
     isDanger: true,
     action: async () => {
       const { data } = await request("POST", "data/import", { body: { filename, node } });
-      ask({ title: t("{name} is imported", { name: filename }), text: html`<${Result} of=${data ?? {}} />`, yes: t("Done") });
+      const [about, isWhole] = [{ name: filename }, Object.keys(data?.skipped ?? {}).length === 0];
+      const title = isWhole ? t("{name} is imported", about) : t("Only a part of {name} is imported", about);
+      ask({ title, text: html`<${Result} of=${data ?? {}} />`, yes: t("Done") });
     },
   });
 }

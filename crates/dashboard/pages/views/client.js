@@ -112,18 +112,14 @@ export const kickWord = (client) => (client.connected ? t("Disconnect") : t("End
 
 /** Asks, and ends the connection and the session of a client. @param {Client} client @param {() => void} reload */
 export function kick(client, reload) {
-  const waiting = client.mqueue_len + client.inflight;
-  const about = { id: client.clientid, subscriptions: number(client.subscriptions_cnt), waiting: number(waiting) };
+  const about = { id: client.clientid };
   ask({
     title: `${kickWord(client)}: ${client.clientid}`,
-    text: t(
-      "Its session is lost, with its subscriptions ({subscriptions}) and waiting messages ({waiting}). It may connect again.",
-      about,
-    ),
+    text: t("Its session is lost, with its subscriptions. If messages wait, you are asked again. It may connect again."),
     yes: kickWord(client),
     isDanger: true,
     action: async () => {
-      await request("DELETE", `clients/${segment(client.clientid)}`, { query: { yes: waiting > 0 || undefined } });
+      await request("DELETE", `clients/${segment(client.clientid)}`);
       note(t("The session of {id} has ended.", about));
       reload();
     },

@@ -18,6 +18,7 @@ import { useRef } from "../vendor/preact.js";
 import { t } from "../words.js";
 import { ClientPage, given, kick, kickWord, waitingFor } from "./client.js";
 import { ClientQueue } from "./queue.js";
+import { checkAccess } from "./why.js";
 
 /**
  * @typedef {{ node: string, clientid: string, username: string, proto_name: string, proto_ver: number | string, ip_address: string,
@@ -42,16 +43,6 @@ function List() {
   const { searches, shown } = useSearch(query);
   const { found } = shown;
   const tabs = searches.map((one) => ({ name: one.name, title: titleOf(one) }));
-  const why = () =>
-    ask({
-      title: t("Check access"),
-      text: t("Shows why a client may or may not connect, publish or subscribe. It need not be connected."),
-      fields: [{ name: "id", label: t("Client id"), required: true, value: query.text }],
-      yes: t("Continue"),
-      action: async ({ id }) => {
-        location.hash = href(["clients", id]);
-      },
-    });
   const { meta, data = [] } = found;
   // The API does not count a filtered list, but its last page shows the number.
   const total = !meta ? -1 : meta.count < 0 && !meta.hasnext ? (meta.page - 1) * meta.limit + data.length : meta.count;
@@ -60,7 +51,7 @@ function List() {
   const count = total >= 0 ? counted : "";
   const actions = html`<span class="note">${count}</span>
     ${may("operator") && html`<button onClick=${() => endOffline(found)}>${t("End offline sessions")}</button>`}
-    ${!scope() && html`<button onClick=${why}>${t("Check access")}</button>`}`;
+    ${!scope() && html`<button onClick=${() => checkAccess(query.text)}>${t("Check access")}</button>`}`;
   return html`
     <${Page} title=${t("Clients")} actions=${actions}>
       <${ClientFilters} />

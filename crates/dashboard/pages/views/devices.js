@@ -7,6 +7,7 @@ import { anyOf, Filters } from "../parts/filters.js";
 import { Rows, useList } from "../parts/list.js";
 import { clientLink, nodeLink } from "../parts/names.js";
 import { Badge, Card, Page } from "../parts/page.js";
+import { reported } from "../reported.js";
 import { useRoute } from "../route.js";
 import { t } from "../words.js";
 
@@ -60,6 +61,13 @@ export function Devices() {
       cell: (one) => (one.cert_ends_at ? time(one.cert_ends_at) : "–"),
     },
   ];
+  // The refusal names the setting that is off as shipped.
+  if (found.error?.includes("broker.last_seen")) {
+    const hint = t(
+      "The nodes record no devices yet. This command keeps each for 30 days: `flockmq conf set broker.last_seen 30d`",
+    );
+    return html`<${Page} title=${t("Devices")}><p class="card message">${reported(hint)}</p><//>`;
+  }
   return html`
     <${Page} title=${t("Devices")}>
       <${Card}>

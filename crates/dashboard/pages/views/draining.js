@@ -13,7 +13,7 @@ import { useRoute } from "../route.js";
 import { t } from "../words.js";
 import { alarmsOf, messageOf } from "./alarms/kinds.js";
 import { Process } from "./draining/process.js";
-import { askDrain, askRebalance } from "./draining/start.js";
+import { askDrain, askRebalance, toleranceOf } from "./draining/start.js";
 
 /**
  * @import { Status } from "./draining/process.js"
@@ -33,6 +33,10 @@ export function Draining() {
   for (const node of rebalances.flatMap((one) => one.donors ?? [])) roles.set(node, t("gives clients away"));
   const serving = running?.map((one) => one.node).filter((node) => !roles.has(node)) ?? [];
   const total = running?.reduce((sum, one) => sum + (one.live_connections ?? 0), 0);
+  const loads = running?.map((one) => one.live_connections ?? 0) ?? [];
+  const mean = (total ?? 0) / (loads.length || 1);
+  const tolerance = toleranceOf(mean);
+  const isUneven = mean - Math.min(...loads) > Math.max(tolerance, mean / 2);
   const wanted = useRoute().query.node;
   /** @type {import("../parts/table.js").Column<NodeLoad>[]} */
   const columns = [
@@ -55,7 +59,7 @@ export function Draining() {
     serving.includes(node) &&
     html`<button class=${node === wanted ? "main" : ""} onClick=${() => askDrain(node, serving, status.reload)}>${t("Drain")}</button>`;
   if (may("administrator")) columns.push({ title: "", cell: drain });
-  const rebalance = html`<button disabled=${serving.length < 2} onClick=${() => askRebalance(serving, status.reload)}>${t("Rebalance")}</button>`;
+  const rebalance = html`<button disabled=${serving.length < 2} onClick=${() => askRebalance(serving, tolerance, status.reload)}>${t("Rebalance")}</button>`;
   const processes = [...evacuations, ...rebalances];
   const isIdle = status.data && !status.error && processes.length === 0 && silent.length === 0;
   return html`
@@ -64,6 +68,7 @@ export function Draining() {
       <${Silent} silent=${silent} />
       <div class="state">
         ${isIdle && html`<p class="health good" role="status">${t("No node is drained, and no rebalance runs.")}</p>`}
+        ${isIdle && isUneven && html`<p class="message warn">${t("A node has far fewer clients than the others. Rebalance moves some there.")}</p>`}
         ${processes.map((one) => html`<${Process} status=${one} onDone=${status.reload} />`)}
       </div>
       <${LastFailure} key=${rebalances.length} />

@@ -4,7 +4,7 @@ import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
 import { number } from "../format.js";
 import { html } from "../html.js";
-import { ask, change } from "../parts/dialog.js";
+import { ask, change, note } from "../parts/dialog.js";
 import { NodeFilter } from "../parts/filters.js";
 import { nodeLink } from "../parts/names.js";
 import { Badge, Card, Meter, Page, Silent, State } from "../parts/page.js";
@@ -70,7 +70,7 @@ function List({ all, node, reload }) {
   const columns = [
     {
       title: t("Listener"),
-      cell: (one) => listenerLink(one.identifier),
+      cell: (one) => html`${listenerLink(one.identifier)}<small class="narrow">${one.node}</small>`,
     },
     { title: t("Address"), cell: (one) => one.listen_on },
     { title: t("Node"), cell: (one) => nodeLink(one.node), by: (one) => one.node },
@@ -92,12 +92,11 @@ function List({ all, node, reload }) {
   const buttons = (/** @type {Listener} */ one) => {
     if (one.name) return html`<div class="actions"><a href=${href(["gateways"])}>${t("Gateways")}</a></div>`;
     const id = one.identifier;
-    const clients = all.reduce((sum, other) => sum + (other.identifier === id ? other.current_conns : 0), 0);
     return html`<div class="actions">
       <${Changes} listener=${one} reload=${reload} />
       <span class="together">
         <button onClick=${() => changeListener(id, reload)}>${t("Change")}</button>${" "}
-        <button class="danger" onClick=${() => removeListener(id, clients, reload)}>${t("Remove")}</button>
+        <button class="danger" onClick=${() => removeListener(id, reload)}>${t("Remove")}</button>
       </span>
     </div>`;
   };
@@ -119,7 +118,13 @@ function Changes({ listener: { node, identifier, running, current_conns: clients
     request("PUT", `nodes/${segment(node)}/listeners/${segment(identifier)}/${word}`).then(reload);
   const about = { name: identifier, node, n: number(clients) };
   const start = () => change(send("start"), t("{name} is open on {node}.", about));
-  const restart = () => change(send("restart"), t("{name} was restarted on {node}. Its clients stay connected.", about));
+  const restart = () =>
+    ask({
+      title: t("Restart {name} on {node}?", about),
+      text: t("It reads its certificates again, and refuses new clients for a moment."),
+      yes: t("Restart"),
+      action: () => send("restart").then(() => note(t("{name} was restarted on {node}. Its clients stay connected.", about))),
+    });
   const stop = () =>
     ask({
       title: t("Close {name}?", about),

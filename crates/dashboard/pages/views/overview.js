@@ -1,6 +1,7 @@
 /** Is the cluster well? */
 
 import { useAnswer } from "../answer.js";
+import { may } from "../api.js";
 import { number } from "../format.js";
 import { html } from "../html.js";
 import { withNodeLinks } from "../parts/names.js";
@@ -11,6 +12,7 @@ import { groupsOf } from "./alarms/kinds.js";
 import { AlarmSummary } from "./alarms/summary.js";
 import { colourOf, sentencesOf, silentOf, useMembers } from "./cluster/problems.js";
 import { NodeTable, useAllNodes } from "./nodes/members.js";
+import { FirstSteps } from "./overview/first-steps.js";
 import { History } from "./overview/history.js";
 import { Tiles } from "./overview/tiles.js";
 
@@ -34,6 +36,7 @@ export function Overview() {
       <${State} of=${members} />
       ${members.data && !members.error && html`<${Health} members=${members.data} alarms=${alarms.data ? groups : undefined} />`}
       <${Silent} silent=${present?.filter((one) => !one.info).map((one) => one.node)} />
+      ${may("administrator") && html`<${FirstSteps} />`}
       ${present && html`<${Tiles} of=${present.filter((one) => one.info)} />`}
       ${groups.length > 0 && html`<${AlarmSummary} groups=${groups} />`}
       <${Card} title=${t("Nodes")} actions=${links} wide><${NodeTable} rows=${present} /><//>

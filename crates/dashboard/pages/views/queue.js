@@ -7,8 +7,8 @@ import { html } from "../html.js";
 import { ask } from "../parts/dialog.js";
 import { clientLink, topicText } from "../parts/names.js";
 import { Card, Facts, Meter, Page, Silent, State, Tabs } from "../parts/page.js";
-import { formOf, payloadText } from "../parts/payload.js";
-import { buttonColumn, ROWS, Table } from "../parts/table.js";
+import { formOf, isJson, payloadText } from "../parts/payload.js";
+import { buttonColumn, CursorPager, ROWS, Table } from "../parts/table.js";
 import { href } from "../route.js";
 import { useState } from "../vendor/preact.js";
 import { t } from "../words.js";
@@ -101,16 +101,16 @@ function show(message) {
   });
   const text = html`
     <${Facts} rows=${rows} />
-    ${message.size > PAYLOAD_BYTES && html`<p class="note">${cut}</p>`}
+    ${(message.json === undefined ? message.size > PAYLOAD_BYTES : !isJson(message.json)) && html`<p class="note">${cut}</p>`}
     <pre tabindex="0">${payloadText(payload, formOf(payload))}</pre>
   `;
   ask({ title: shortened(message.topic), text, yes: t("Done") });
 }
 
-/** Each fetch is in the audit log, so the list is not renewed by a timer. @param {{ path: string }} props */
-function Messages({ path }) {
+/** Each fetch is in the audit log, so the list is not renewed by a timer. @param {{ path: string, title?: string, tenant?: string }} props */
+export function Messages({ path, title = t("Messages"), tenant }) {
   const [positions, setPositions] = useState(/** @type {string[]} */ ([]));
-  const query = { position: positions.at(-1), limit: ROWS, payload: "plain", truncate: PAYLOAD_BYTES };
+  const query = { position: positions.at(-1), limit: ROWS, payload: "plain", truncate: PAYLOAD_BYTES, _tenant: tenant };
   /** @type {import("../answer.js").Live<Listed>} */
   const found = useAnswer(path, query, { every: 0, isKept: true });
   const { data, meta, isOld } = found;
@@ -125,20 +125,13 @@ function Messages({ path }) {
     ...buttonColumn(true, (/** @type {Message} */ one) => html`<button onClick=${() => show(one)}>${t("Show")}</button>`),
   ];
   return html`
-    <${Card} title=${t("Messages")} note=${t("Looking at them consumes nothing.")}
+    <${Card} title=${title} note=${t("Looking at them consumes nothing.")}
       actions=${html`<button onClick=${found.reload}>${t("Refresh")}</button>`} wide>
       <${State} of=${found} />
       <${Silent} silent=${meta?.silent} />
       ${data && html`<${Facts} rows=${sizeRows(t("Messages"), data)} />`}
       <${Table} caption=${t("Messages")} columns=${columns} rows=${data?.messages} silent=${meta?.silent} empty=${t("No message waits here.")} />
-      ${
-        (data?.hasnext || positions.length > 0) &&
-        html`<div class="pager">
-          <button disabled=${positions.length === 0} onClick=${() => setPositions(positions.slice(0, -1))}>${t("Previous")}</button>
-          <span>${t("Page {n}", { n: number(positions.length + 1) })}</span>
-          <button disabled=${!data?.hasnext} onClick=${() => data && !isOld && setPositions([...positions, data.position])}>${t("Next")}</button>
-        </div>`
-      }
+      <${CursorPager} passed=${positions} next=${data?.hasnext && data.position} onChange=${isOld ? () => {} : setPositions} />
     <//>
   `;
 }

@@ -2,16 +2,17 @@
 
 import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
-import { bytes, number, time } from "../format.js";
+import { number, time } from "../format.js";
 import { html } from "../html.js";
 import { ask, note } from "../parts/dialog.js";
 import { List } from "../parts/list.js";
 import { clientLink } from "../parts/names.js";
 import { Card, Facts, Page, State } from "../parts/page.js";
-import { formOf, forms, payloadText } from "../parts/payload.js";
 import { href } from "../route.js";
-import { useMemo, useState } from "../vendor/preact.js";
 import { t } from "../words.js";
+import { Value } from "./tree/value.js";
+
+const SHOWN_BYTES = 64 * 1024;
 
 /**
  * @typedef {{ topic: string, qos: number, payload: string, size: number, publisher: string, at: number, expires_at: number | null,
@@ -59,7 +60,7 @@ export function RetainedTopics() {
 /** @param {{ topic: string }} props */
 export function RetainedMessage({ topic }) {
   /** @type {import("../answer.js").Live<Message>} */
-  const found = useAnswer("retainer/message", { topic });
+  const found = useAnswer("retainer/message", { topic, bytes: SHOWN_BYTES });
   const back = href(["topics", "retained"]);
   const leave = () => {
     location.hash = back;
@@ -71,7 +72,7 @@ export function RetainedMessage({ topic }) {
     <${Page} title=${topic} actions=${actions}>
       <p><a href=${back}>${t("All retained messages")}</a></p>
       <${State} of=${found} />
-      ${message && html`<${Payload} base64=${message.payload} size=${message.size} json=${message.json} /><${About} message=${message} />`}
+      ${message && html`<${Value} sample=${message} fetchWhole=${() => wholeRetained(topic)} /><${About} message=${message} />`}
     <//>
   `;
 }
@@ -92,23 +93,5 @@ const About = ({ message }) => html`
   <//>
 `;
 
-/** Bytes of a payload that are shown. */
-const SHOWN = 64 * 1024;
-
-/** @param {{ base64: string, size: number, json?: string }} props */
-function Payload({ base64, size, json }) {
-  const all = useMemo(() => Uint8Array.from(atob(base64), (char) => char.charCodeAt(0)), [base64]);
-  const [form, setForm] = useState(/** @type {import("../parts/payload.js").Form | undefined} */ (undefined));
-  const shown = form ?? (json === undefined ? formOf(all) : "json");
-  const source = shown === "json" && json !== undefined ? new TextEncoder().encode(json) : all;
-  const choose = (/** @type {Event} */ event) => setForm(/** @type {any} */ (event.target).value);
-  const note = size > SHOWN ? t("the first {shown} of {size}", { shown: bytes(SHOWN), size: bytes(size) }) : bytes(size);
-  const actions = html`<select aria-label=${t("Form")} onChange=${choose}>
-    ${forms().map((one) => html`<option value=${one.value} selected=${one.value === shown}>${one.label}</option>`)}
-  </select>`;
-  return html`
-    <${Card} title=${t("Payload")} note=${note} actions=${actions}>
-      ${source.length ? html`<pre>${payloadText(source.subarray(0, SHOWN), shown)}</pre>` : html`<p class="message">${t("It is empty.")}</p>`}
-    <//>
-  `;
-}
+/** @param {string} topic */
+export const wholeRetained = async (topic) => (await request("GET", "retainer/message", { query: { topic } })).data;

@@ -12,8 +12,8 @@ import { buttonColumn, Table } from "../parts/table.js";
 import { useTenants } from "../parts/tenant.js";
 import { href } from "../route.js";
 import { t } from "../words.js";
+import { QueuePage } from "./streams/declared-queue.js";
 import { StreamPage } from "./streams/history.js";
-import { DeadLetters } from "./streams/letters.js";
 
 /**
  * @typedef {{ name: string, tenant?: string, filter: string, is_full: boolean } & Record<string, any>} Declared
@@ -23,7 +23,7 @@ import { DeadLetters } from "./streams/letters.js";
 /** @param {{ parts: string[] }} props */
 export function Streams({ parts: [tab, name, tenant] }) {
   const kind = tab === "queues" ? "queues" : "streams";
-  if (name !== undefined) return html`<${kind === "queues" ? DeadLetters : StreamPage} name=${name} tenant=${tenant} />`;
+  if (name !== undefined) return html`<${kind === "queues" ? QueuePage : StreamPage} name=${name} tenant=${tenant} />`;
   const tabs = [
     { name: "streams", title: t("Streams") },
     { name: "queues", title: t("Declared queues") },

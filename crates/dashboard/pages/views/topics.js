@@ -121,7 +121,7 @@ function DelayedMessages() {
     });
   /** @type {(reload: () => void) => import("../parts/table.js").Column<Delayed>[]} */
   const columns = (reload) => [
-    timeColumn(t("Published at"), (one) => one.at),
+    timeColumn(t("Due at"), (one) => one.at),
     { title: t("Topic"), cell: (one) => topicText(one.topic) },
     { title: t("Publisher"), cell: (one) => clientLink(one.publisher) },
     { title: t("QoS"), cell: (one) => one.qos },

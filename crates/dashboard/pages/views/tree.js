@@ -1,4 +1,4 @@
-/** The topic tree: retained messages level by level, together with the live traffic below a filter. */
+/** The topic tree: retained messages and the topics of streams level by level, together with the live traffic below a filter. */
 
 import { may } from "../api.js";
 import { bytes, number } from "../format.js";

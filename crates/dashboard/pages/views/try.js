@@ -95,7 +95,7 @@ function Connection() {
           <summary>${t("Last will, another address")}</summary>
           <div class="fields">
             ${field("topic", t("Topic of the will"), { note: t("The node publishes the will if the connection breaks.") })}
-            ${field("payload", t("Payload of the will"))}
+            ${field("payload", t("Payload of the will"), { keepsBlanks: true })}
             ${field("qos", "", { ...qos(), label: t("QoS of the will") })}
             ${field("retain", t("Retain the will"), { type: "checkbox" })}
             ${field("address", t("Another address"), { note: t("Instead of the listener, such as wss://broker.example.com/mqtt") })}
@@ -241,9 +241,10 @@ function Log() {
 
 /** An entry never changes, so that it is made once even if 1,000 come in a second. @param {{ entry: mqtt.Entry, form: import("../parts/payload.js").Form }} props */
 function Line({ entry, form }) {
-  const { at, kind, text, topic, qos, retain, payload, size = 0 } = entry;
+  const { at, kind, text, topic, qos, retain, payload, size = 0, json } = entry;
   return useMemo(() => {
     const isCut = payload && payload.length < size;
+    const shown = json === undefined || form === "hex" ? payload : new TextEncoder().encode(json);
     return html`
       <li class=${kind}>
         <header>
@@ -253,7 +254,7 @@ function Line({ entry, form }) {
           ${topic !== undefined && html`<span class="note">QoS ${qos}${retain && `, ${t("retained")}`}, ${bytes(size)}</span>`}
           ${text && html`<span>${text}</span>`}
         </header>
-        ${payload && size > 0 && html`<pre>${payloadText(payload, form)}${isCut && "…"}</pre>`}
+        ${shown && size > 0 && html`<pre>${payloadText(shown, form)}${isCut && "…"}</pre>`}
       </li>
     `;
   }, [entry, form]);

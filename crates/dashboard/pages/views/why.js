@@ -2,11 +2,12 @@
 
 import { useAnswer } from "../answer.js";
 import { html } from "../html.js";
+import { ask } from "../parts/dialog.js";
 import { choices, Filters, QOS } from "../parts/filters.js";
 import { Badge, Card, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { translated } from "../reported.js";
-import { useRoute } from "../route.js";
+import { href, useRoute } from "../route.js";
 import { t } from "../words.js";
 
 /**
@@ -14,6 +15,16 @@ import { t } from "../words.js";
  * @typedef {{ username?: string, ip_address?: string, zone: string }} Judged
  * @typedef {{ result: "allow" | "deny" | "unknown", reason: string, steps: Step[], client: Judged }} Answer
  */
+
+/** Asks for a client id, and opens its page. @param {string} [value] */
+export const checkAccess = (value) =>
+  ask({
+    title: t("Check access"),
+    text: t("Shows why a client may or may not connect, publish or subscribe. It need not be connected."),
+    fields: [{ name: "id", label: t("Client id"), required: true, value }],
+    yes: t("Continue"),
+    action: async ({ id }) => location.assign(href(["clients", id])),
+  });
 
 /**
  * The query is in the address, so that it can be sent to a colleague. A client that no node knows needs a user name and an address.

@@ -212,4 +212,9 @@ export const access = {
   "else deny": "其余拒绝",
   "Set the passwords of its users after you add this source. Only an MQTT 5 client can test such a login.":
     "请在添加此来源之后设置其用户的密码。这种登录只能用 MQTT 5 客户端测试。",
+  "Place in its list": "在列表中的位置",
+  "The devices of a tenant have names of their own.": "租户的设备有各自独立的名称。",
+  "You are still logged in.": "你仍处于登录状态。",
+  "first: it overrides the other rules": "最前：优先于其他规则",
+  "last: the other rules override it": "最后：其他规则优先",
 };

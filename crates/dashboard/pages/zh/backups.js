@@ -49,4 +49,5 @@ export const backups = {
   "Sinks, sources, bridges, discovery and the continuous backup do not run.":
     "数据目标、消息来源、桥接、自动发现和持续备份均未运行。",
   "Resume the cluster, unless this is a rehearsal.": "如果不是演练，请结束暂停。",
+  "Only a part of {name} is imported": "{name} 只导入了一部分",
 };

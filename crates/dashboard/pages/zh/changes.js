@@ -62,8 +62,6 @@ export const changes = {
   "Add {name} on all nodes": "在所有节点上添加 {name}",
   "Other options, one in each line": "其他选项，每行一项",
   "Remove {name} on all nodes": "在所有节点上移除 {name}",
-  "Its clients are disconnected, and their wills are published. Connected now: {n}.":
-    "其客户端将被断开并发布遗嘱。当前连接数：{n}。",
 
   // Settings.
   Back: "返回",

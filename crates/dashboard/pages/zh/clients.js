@@ -126,8 +126,6 @@ export const clients = {
   "Connected to {node} since {since}.": "自 {since} 起连接到 {node}。",
   "Log trace": "日志追踪",
   "End session": "终止会话",
-  "Its session is lost, with its subscriptions ({subscriptions}) and waiting messages ({waiting}). It may connect again.":
-    "会话将丢失，包括 {subscriptions} 个订阅和 {waiting} 条待发送的消息。客户端可以重新连接。",
   "The session of {id} has ended.": "{id} 的会话已终止。",
   "This client id": "此客户端 ID",
   "All clients of user {name}": "用户 {name} 的所有客户端",
@@ -208,4 +206,8 @@ export const clients = {
   "Login expires": "登录过期时间",
   Attributes: "客户端属性",
   "from its login, for ACL rules, mount points and rules": "来自登录过程，可用于 ACL 规则、挂载点和规则",
+  "Its session is lost, with its subscriptions. If messages wait, you are asked again. It may connect again.":
+    "其会话及订阅将丢失。如有等待中的消息，会再次询问。它可以重新连接。",
+  "The nodes record no devices yet. This command keeps each for 30 days: `flockmq conf set broker.last_seen 30d`":
+    "节点还没有记录设备。此命令可把每台设备保留 30 天：`flockmq conf set broker.last_seen 30d`",
 };

@@ -549,4 +549,8 @@ export const cluster = {
   "They handle no messages. The other rules run.": "它们不会处理任何消息。其他规则正常运行。",
   "Correct the definitions that the alarm names, and reload the files.": "请修正告警中指出的定义，然后重载文件。",
   settings: "配置",
+  "A node has far fewer clients than the others. Rebalance moves some there.":
+    "有节点的客户端明显少于其他节点。重平衡可把一部分移过去。",
+  "It reads its certificates again, and refuses new clients for a moment.": "它会重新读取证书，并短暂拒绝新客户端。",
+  "Restart {name} on {node}?": "重启 {node} 上的 {name}？",
 };

@@ -122,7 +122,6 @@ export const messages = {
   "Published at": "发布时间",
   "Expires at": "过期时间",
   never: "永不",
-  "the first {shown} of {size}": "前 {shown}，共 {size}",
   Form: "格式",
   Payload: "消息内容",
   "It is empty.": "内容为空。",
@@ -177,4 +176,18 @@ export const messages = {
   sent: "已发送",
   "No message is delayed on {nodes}: the module emqx_mod_delayed is not loaded.":
     "{nodes} 不会延迟消息：模块 emqx_mod_delayed 未加载。",
+  "Add a schema": "添加 Schema",
+  "Choose the .proto file, and those that it imports.": "请选择 .proto 文件及其导入的文件。",
+  "Due at": "到期时间",
+  "Empty: the files stay.": "留空则保留现有文件。",
+  "Files of Protobuf": "Protobuf 文件",
+  "Its payloads are no longer shown as JSON.": "其消息内容将不再显示为 JSON。",
+  "Its payloads are shown as JSON. Rules need no filter.": "匹配的消息内容会显示为 JSON。规则不需要过滤器。",
+  "Message type": "消息类型",
+  "Needed if the files have several.": "文件中有多个类型时必填。",
+  "The schema is in effect.": "Schema 已生效。",
+  "There is no schema. With one, payloads of Protobuf or CBOR are shown as JSON. Sparkplug needs none.":
+    "还没有 Schema。有了它，Protobuf 或 CBOR 的消息内容会显示为 JSON。Sparkplug 不需要。",
+  "Only the first {shown} are shown.": "只显示了前 {shown}。",
+  "Show all": "显示全部",
 };

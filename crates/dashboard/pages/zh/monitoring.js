@@ -81,4 +81,12 @@ export const monitoring = {
   subscriptions: "订阅",
   "that have occurred": "已发生的",
   "{n} per second": "每秒 {n}",
+  "Command for a terminal": "在终端中运行的命令",
+  "Connect a device": "连接设备",
+  "First steps": "快速开始",
+  Hide: "隐藏",
+  "None has come yet.": "还没有收到消息。",
+  "Only devices with a password get in.": "只有持有密码的设备才能连接。",
+  "Refused client": "被拒绝的客户端",
+  "See its first message": "查看第一条消息",
 };

@@ -175,4 +175,5 @@ export const rules = {
   "Read their causes under Rules, Buffers. Then resend or delete them.": "在“规则”的“缓冲区”页查看原因，然后重发或删除。",
   "A resource that is off has no connection, and the records of its actions wait. When a buffer is full, its publishers wait too.":
     "关闭的资源没有连接，其动作的记录会等待。缓冲区满时，发布者也会等待。",
+  "It connects again, and sends the records that wait.": "它会重新连接，并发送等待中的记录。",
 };

@@ -29,8 +29,6 @@ export const streams = {
   "There is no declared queue. It is a shared subscription that loses no job.": "没有声明的队列。它是不会丢失任务的共享订阅。",
   "7 days": "7 天",
   everything: "全部",
-  "These are the first {n} messages of the period. A shorter one shows the latest.":
-    "这是该时段最早的 {n} 条消息。选择更短的时段可查看最新消息。",
   History: "历史",
   "The stream has no such message in this period.": "该时段内消息流中没有此类消息。",
   "Make the dead letters jobs again?": "将死信重新作为任务？",
@@ -48,4 +46,19 @@ export const streams = {
   "A reader has missed messages": "读取者错过了消息",
   "The stream had dropped them before the reader came.": "读取者到来之前，消息流已丢弃这些消息。",
   "Raise the limits of the stream, or let the reader come earlier.": "提高消息流的限制，或让读取者更早读取。",
+  "A client gets all messages by this filter, and then the new ones. Instead of earliest it can name a time, such as -1h.":
+    "客户端用此过滤器可收到全部消息，随后是新消息。也可以把 earliest 换成时间，例如 -1h。",
+  "A sample of the whole period. A shorter one has each message.": "这是整个时段的抽样。缩短时段可看到每条消息。",
+  "A worker subscribes to this filter with QoS 1 and a persistent session, and acknowledges each job when it is done.":
+    "工作者以 QoS 1 和持久会话订阅此过滤器，并在完成每个任务后确认。",
+  "Nothing so far. Next searches further back.": "暂未找到。点击“下一页”继续向前查找。",
+  "Some messages of this page are lost.": "本页有部分消息已丢失。",
+  "Streams may have more.": "消息流中可能还有更多。",
+  Subscription: "订阅过滤器",
+  "Waiting jobs": "等待中的任务",
+  "from … until …": "自定义范围",
+  "No stream has this name, or the start or the filter is wrong. The page of a stream shows its filter.":
+    "没有此名称的消息流，或起点、过滤器有误。消息流的页面会显示其过滤器。",
+  "The worker of a declared queue needs QoS 1, and a session without a clean start.":
+    "声明队列的工作者需要 QoS 1，且不能使用清除会话。",
 };

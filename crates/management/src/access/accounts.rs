@@ -169,9 +169,12 @@ impl Accounts {
 
     /// Finds an account that may log in now. Its tenant must be active.
     pub fn find_admitted(&self, kind: AccountKind, name: &str) -> Option<Account> {
-        let is_active = |tenant: &str| self.node.access_control().lists().is_active_tenant(tenant);
-        self.find(kind, name)
-            .filter(|it| it.may_log_in(Clock::epoch_secs()) && it.tenant.as_deref().is_none_or(is_active))
+        self.find(kind, name).filter(|it| it.may_log_in(Clock::epoch_secs()) && self.has_active_tenant(it))
+    }
+
+    /// Also true without a tenant.
+    pub fn has_active_tenant(&self, account: &Account) -> bool {
+        account.tenant.as_deref().is_none_or(|tenant| self.node.access_control().lists().is_active_tenant(tenant))
     }
 
     /// True for the name of the account that the configuration defines.

@@ -61,8 +61,20 @@ pub enum Removal {
     Delete(Consent),
 }
 
-/// Resends or deletes one dead letter, or all that exist now. Returns their number.
-pub async fn remove(log: &NodeLog, queue: &Declaration, only: Option<LetterId>, removal: Removal) -> Result<usize> {
+#[derive(Default)]
+pub struct Removed {
+    pub count: usize,
+    /// The letters that were not resent, because their jobs would expire again at once.
+    pub expired: usize,
+}
+
+fn has_expired(letter: &Item) -> bool {
+    let message = letter.bytes.as_ref().and_then(|bytes| mqtt::message::decode(&bytes.0).ok());
+    message.is_some_and(|message| message.is_expired(platform::Clock::epoch()))
+}
+
+/// Resends or deletes one dead letter, or all that exist now.
+pub async fn remove(log: &NodeLog, queue: &Declaration, only: Option<LetterId>, removal: Removal) -> Result<Removed> {
     let (id, resends, no_quorum) =
         (&queue.id(), removal == Removal::Resend, |why: &str| Refusal::no_quorum(why.to_owned()));
     streaming::await_quorum(&log.0).await.map_err(no_quorum)?;
@@ -80,19 +92,22 @@ pub async fn remove(log: &NodeLog, queue: &Declaration, only: Option<LetterId>, 
         };
         // Without any, a letter that comes meanwhile must stay too.
         let losses = Losses(Vec::from_iter((count > 0).then(|| deleted(count, "dead letter", queue))));
-        return losses.allow(Consent::Missing).map(|()| 0);
+        return losses.allow(Consent::Missing).map(|()| Removed::default());
     }
-    let mut count = 0;
+    let mut removed = Removed::default();
     for group in Vec::from_iter(log.groups().iter().filter(|group| only.is_none_or(|it| it.1 == group.index()))) {
         let (mut from, mut end) = only.map_or((0, u64::MAX), |it| (it.0, it.0.saturating_add(1)));
         while let Some(excerpt) = read(log, group, id, from, if only.is_some() { 1 } else { STEP }).await? {
             // A job that fails again is a new dead letter.
             end = end.min(excerpt.horizon.end);
-            let letters = Vec::from_iter(excerpt.items.iter().map(|item| item.id).filter(|it| it.position < end));
-            let Some(last) = letters.last() else { break };
-            (from, count) = (last.position + 1, count + letters.len());
+            let items = Vec::from_iter(excerpt.items.iter().filter(|it| it.id.position < end));
+            let Some(last) = items.last() else { break };
+            let letters = Vec::from_iter(items.iter().filter(|it| !(resends && has_expired(it))).map(|it| it.id));
+            from = last.id.position + 1;
+            removed.count += letters.len();
+            removed.expired += items.len() - letters.len();
             log.change(group, Change::Letters { id, letters, resends }).await.ok_or_else(|| unanswered(group))?;
         }
     }
-    Ok(count)
+    Ok(removed)
 }

@@ -53,7 +53,7 @@ pub use dial::Dialer;
 pub use discoverable::DiscoveryAdapter;
 pub use message::{ControlHandle, ControlMessage};
 pub use old_nodes::UPGRADE_ADVICE;
-pub use state_file::{SavedState, is_of_earlier_release};
+pub use state_file::{STATE_FILE, SavedState, is_of_earlier_release};
 pub use upgrade_check::ensure_no_old_member_runs;
 
 use driver::ControlIo;

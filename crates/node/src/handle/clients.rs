@@ -30,6 +30,11 @@ impl Node {
         self.ask_home(id, |client, reply| ClientCommand::History { client, reply }).await
     }
 
+    /// Returns the latest refused clients of each shard.
+    pub async fn refused_clients(&self) -> Vec<(String, PastEvent)> {
+        self.ask_all(ClientCommand::Refused).await.concat()
+    }
+
     /// Returns some clients that the ACL has lately disconnected or refused, with the denied operation and topic.
     pub fn cut_off_clients(&self) -> Vec<(String, broker::access::Operation, String)> {
         self.shared.cut_off.recent()

@@ -2,7 +2,7 @@
 //!
 //! A client id has one home shard, so each shard keeps the history of its own ids. Only a keyed hash of the id is stored.
 //! The hash selects one of many short event lists, and marks the client's events in that list. A full list drops its oldest
-//! event.
+//! event. The latest refusals are also kept with their ids, as an operator does not know who has tried.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
@@ -16,6 +16,9 @@ const OF_CLIENT_MAX: usize = 20;
 /// Maximum number of events in one list. `OF_NODE_MAX` is the maximum for all shards of a node together.
 const OF_LIST_MAX: usize = 64;
 const OF_NODE_MAX: usize = 10_000;
+/// The number of refused clients that a shard keeps with their ids, and the bytes of each id.
+const REFUSED_MAX: usize = 10;
+const ID_BYTES_MAX: usize = 256;
 
 /// A past connect, disconnect or refusal of a client id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +41,8 @@ pub enum PastEventKind {
 pub struct ConnectionHistory {
     hasher: RandomState,
     lists: Vec<EventBucket>,
+    /// The latest refusal of each of some clients, the oldest first.
+    pub refused: Vec<(String, PastEvent)>,
 }
 
 /// Events, oldest first. Their client hashes (`marks`) are stored separately, so that a search reads little memory.
@@ -61,10 +66,20 @@ struct PackedEvent {
 impl ConnectionHistory {
     pub fn new(shards: usize) -> ConnectionHistory {
         let lists = OF_NODE_MAX.div_ceil(OF_LIST_MAX * shards.max(1));
-        ConnectionHistory { hasher: RandomState::new(), lists: vec![EventBucket::default(); lists] }
+        ConnectionHistory {
+            hasher: RandomState::new(),
+            lists: vec![EventBucket::default(); lists],
+            refused: Vec::new(),
+        }
     }
 
     pub fn record_event(&mut self, client: &str, event: PastEvent) {
+        if matches!(event.what, PastEventKind::Refused(_) | PastEventKind::RefusedForTenant(_)) {
+            let id = &client[..client.floor_char_boundary(ID_BYTES_MAX)];
+            self.refused.retain(|(other, _)| other != id);
+            self.refused.drain(..self.refused.len().saturating_sub(REFUSED_MAX - 1));
+            self.refused.push((id.to_owned(), event));
+        }
         let (list, mark) = self.locate(client);
         let EventBucket { marks, events, ipv6 } = &mut self.lists[list];
         // A client that reconnects repeatedly evicts only its own events.

@@ -198,6 +198,8 @@ pub enum ClientCommand {
     LargestClients { count: usize, reply: Reply<LargestClients> },
     /// Returns the clients whose socket send buffer is full, in zones with `conn_congestion.alarm`.
     Congested(Reply<Vec<CongestedClient>>),
+    /// The latest refused clients.
+    Refused(Reply<Vec<(String, crate::PastEvent)>>),
 }
 
 /// Whether a shard keeps its empty buffers for the next messages.

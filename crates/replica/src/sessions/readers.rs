@@ -6,7 +6,6 @@ use mqtt::QoS;
 
 use super::Sessions;
 use crate::request::ConnectionFacts;
-use crate::session::Session;
 
 /// The number of rules that cost one step of the work budget.
 const RULES_PER_STEP: usize = 16;
@@ -18,8 +17,7 @@ pub(super) struct AbsentReader {
 }
 
 impl AbsentReader {
-    pub fn from_session(session: &Session) -> Option<AbsentReader> {
-        let facts = codec::take::<ConnectionFacts<'_>>(&mut &*session.facts)?;
+    pub fn from_facts(facts: &ConnectionFacts<'_>) -> Option<AbsentReader> {
         Some(AbsentReader { rules: ReadRules::decode(facts.read_rules.0)?, mount: facts.mount.into() })
     }
 

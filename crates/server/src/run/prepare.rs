@@ -64,12 +64,12 @@ impl PreparedNode {
             .await
             .map_err(StartError)?;
         let Sockets { name, bus, peers, registration, listeners } = Sockets::bind(settings, count).await?;
-        let storage = Storage::open(settings)?;
+        let open_journal = || Journal::open(&settings.node.data_dir, count).map_err(StartError);
+        let (storage, (journal, recovery)) = Storage::open_with(settings, open_journal)?;
         let Storage { clock, store, disk, retained, delayed, access, access_control, .. } = storage;
         let Storage { registrations, alarms, stamps, taken_messages, .. } = storage;
         let old_members = reunion::old_members(settings, &access);
         let session_logs = SessionLogs::open(&store, disk.disk(), count).map_err(|e| StartError(e.to_string()))?;
-        let (journal, recovery) = Journal::open(&settings.node.data_dir, count).map_err(StartError)?;
         let (discovery, is_divided) = (Arc::new(DiscoveryHandle::new(&settings.cluster)), journal.is_divided());
         let replica = Box::new(ReplicaHost::new(journal, recovery, settings, discovery.clone()));
 

@@ -27,6 +27,10 @@ pub(super) fn lineage(data_dir: &Path) -> Option<u64> {
     fs::read_to_string(data_dir.join(RESTORED_FILE)).ok()?.parse().ok()
 }
 
+pub(super) fn has_started_before(data_dir: &Path) -> bool {
+    data_dir.join(node::control::STATE_FILE).exists()
+}
+
 /// Does nothing unless a backup waits. Adds the stamps of its records to `stamps`.
 pub(super) fn take_over(
     data_dir: &Path,
@@ -38,7 +42,7 @@ pub(super) fn take_over(
     if !staged.exists() {
         return Ok(());
     }
-    if data_dir.join("cluster.state").exists() {
+    if has_started_before(data_dir) {
         return Err(format!("{} has an unpacked backup, but this node has data. Remove one of them", staged.display()));
     }
     let mut store = |records: Vec<Record<'_>>| {

@@ -1,6 +1,8 @@
 //! The data of a node, opened from its data directory.
 
+use std::panic::resume_unwind;
 use std::sync::Arc;
+use std::thread;
 
 use auth::AccessControl;
 use cluster::{NodeId, Stamp};
@@ -39,15 +41,35 @@ pub(super) struct Storage {
     pub taken_messages: Option<TakenMessages>,
 }
 
+fn unreadable(error: store::StoreError) -> StartError {
+    StartError(error.to_string())
+}
+
 impl Storage {
-    pub fn open(settings: &Settings) -> Result<Storage, StartError> {
+    /// Also returns the result of `open_sessions`. A large fleet takes seconds for each, so both run at the same time.
+    pub fn open_with<T: Send>(
+        settings: &Settings,
+        open_sessions: impl Fn() -> Result<T, StartError> + Sync,
+    ) -> Result<(Storage, T), StartError> {
         import::check_no_import_pending(settings).map_err(StartError)?;
-        let unreadable = |e: store::StoreError| StartError(e.to_string());
-        let clock = Arc::new(Clock::new(NodeId::default()));
         let data_dir = &settings.node.data_dir;
         let takeover = Takeover::read(settings).map_err(StartError)?;
         own_data::mark_unused_if_new(data_dir).map_err(StartError)?;
         let store = Store::open(&data_dir.join("store")).map_err(unreadable)?;
+        // A first start may bring the sessions of a backup into place.
+        if !super::restore::has_started_before(data_dir) {
+            return Ok((Storage::load(settings, store, takeover)?, open_sessions()?));
+        }
+        thread::scope(|threads| {
+            let sessions = thread::Builder::new().name("journal-open".into()).spawn_scoped(threads, &open_sessions);
+            let sessions = sessions.map_err(|error| StartError(format!("A thread cannot start: {error}")))?;
+            let storage = Storage::load(settings, store, takeover)?;
+            Ok((storage, sessions.join().unwrap_or_else(|panic| resume_unwind(panic))?))
+        })
+    }
+
+    fn load(settings: &Settings, store: Store, takeover: Option<Takeover>) -> Result<Storage, StartError> {
+        let (clock, data_dir) = (Arc::new(Clock::new(NodeId::default())), &settings.node.data_dir);
         let disk = disk::start(store.clone()).map_err(|e| StartError(format!("The disk thread: {e}")))?;
         let mut stamps = Vec::new();
         let retainer = settings.retainer.clone();

@@ -7,14 +7,15 @@ use management::Admin;
 use management::settings::changes::{edit_settings, guarded, refusal_from_faults};
 use management::settings::edits::EditRequest;
 use management::settings::history::{ChangeRecord, Edit, History};
-use management::settings::report::Fault;
+use management::settings::report::{ChangedSetting, Fault, Report, SettingEffect};
 use management::settings::rollout::{self, ChangeRequest};
 use management::settings::undo::check_undo;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::rest::{Answer, Request, Result};
+use crate::api::listeners::ListListeners;
+use crate::rest::{Answer, Request, Result, query};
 
 /// A mistyped `dry_run` must not make the change, so these bodies refuse unknown fields.
 #[derive(Default, Deserialize, JsonSchema)]
@@ -82,7 +83,7 @@ pub(super) async fn change(admin: &Admin, request: Request) -> Result<Answer> {
     };
     let edits = EditRequest { set: set.into_iter().map(text).collect::<Result<_>>()?, unset, remove };
     let edit = |mode| edit_settings(admin, edits.clone(), request.requester(), mode);
-    Answer::data(&guarded(admin, request.consent, dry_run.into(), edit).await?)
+    answer(admin, guarded(admin, request.consent, dry_run.into(), edit).await?, dry_run).await
 }
 
 pub(super) async fn undo(admin: &Admin, request: Request) -> Result<Answer> {
@@ -92,13 +93,29 @@ pub(super) async fn undo(admin: &Admin, request: Request) -> Result<Answer> {
         id = Some(checked.map_err(refusal_from_faults)?);
     }
     let undo = |mode| rollout::submit_change(admin, ChangeRequest::Undo(id.clone()), request.caller.name.clone(), mode);
-    Answer::data(&guarded(admin, request.consent, dry_run.into(), undo).await?)
+    answer(admin, guarded(admin, request.consent, dry_run.into(), undo).await?, dry_run).await
 }
 
 pub(super) async fn reload(admin: &Admin, request: Request) -> Result<Answer> {
     let ReloadBody { dry_run } = request.body()?;
     let reload = |mode| rollout::reload(admin, request.scope(), mode);
-    Answer::data(&guarded(admin, request.consent, dry_run.into(), reload).await?)
+    answer(admin, guarded(admin, request.consent, dry_run.into(), reload).await?, dry_run).await
+}
+
+/// A dry run also counts the clients of the listeners that the change removes.
+async fn answer(admin: &Admin, mut report: Report, is_dry_run: bool) -> Result<Answer> {
+    let is_removal = |it: &&ChangedSetting| is_dry_run && it.new.is_none() && it.effect == SettingEffect::Live;
+    let removed = report.changes.iter().filter(is_removal).filter_map(|it| it.name.strip_prefix("listener."));
+    for id in
+        removed.filter(|name| name.matches('.').count() == 1).map(|name| format!("mqtt:{}", name.replace('.', ":")))
+    {
+        let all = query::ask_cluster(admin, ListListeners).await?.concat();
+        let count: u64 = all.iter().filter(|it| it.identifier == id).map(|it| it.current_conns).sum();
+        let why =
+            format!("The clients of {id} are disconnected, and their wills are published. Connected now: {count}.");
+        report.warnings.insert(why);
+    }
+    Answer::data(&report)
 }
 
 pub(super) async fn history(admin: &Admin, _: Request) -> Result<Answer> {

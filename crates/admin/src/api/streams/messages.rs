@@ -1,20 +1,23 @@
 //! Reads the messages of a stream, and the dead letters of a queue.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use broker::streams::browse::{RANGE_BYTES, Selection, visit_topics};
 use broker::streams::catalog::parse_start;
 use broker::streams::clock::locate;
 use broker::streams::cursor::Start;
 use broker::streams::declaration::Kind;
 use broker::streams::log::{Failure, Form};
-use broker::streams::page::{self, Method, PAGE_BYTES, ReadError};
+use broker::streams::page::ReadError;
 use management::Admin;
 use management::queue_view::message::{MessageFormat, QueuedMessage};
 use management::refusal::run_blocking;
-use management::streams::letters::{self, LetterId, Removal};
+use management::streams::letters::{self, LetterId, Removal, Removed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use streaming::NodeLog;
+use streaming::records::declarations;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -22,6 +25,7 @@ use super::find;
 use crate::rest::{Answer, Refusal, Request, Result};
 
 const LIMIT_MAX: u64 = 10_000;
+const LEVEL_NAMES_MAX: usize = 200;
 /// A page ends after this time, also if its search has found nothing yet.
 const SEARCH_LIMIT: Duration = Duration::from_secs(2);
 /// Limits the searches of a node. The tenants cannot take those of the platform.
@@ -69,6 +73,14 @@ pub struct LetterCount {
     count: usize,
 }
 
+#[derive(Serialize, JsonSchema)]
+pub struct TopicLevel {
+    /// The rest of each name on the level of the prefix, and whether it has levels below.
+    names: BTreeMap<String, bool>,
+    /// False if there are more than 200, or the search has taken too long.
+    is_complete: bool,
+}
+
 fn format_and_limit(admin: &Admin, request: &Request) -> Result<(MessageFormat, usize)> {
     let mut format = MessageFormat::new(&request.namespace, request.query("payload"))?;
     format.schemas = Some(admin.integration.schemas.clone());
@@ -99,28 +111,64 @@ pub async fn history(admin: &Admin, request: Request) -> Result<Answer> {
     }
     let owner = mqtt::tenant::of(&stream.name);
     let filter = request.query("filter").map(|filter| mqtt::tenant::stored_name(owner, filter).into_owned());
+    let (step, is_backward) = (request.query_number("step")?, request.query("order") == Some("newest"));
+    if request.query("order").is_some_and(|order| order != "oldest" && (!is_backward || step.is_some())) {
+        return Err(Refusal::bad_parameter("order must be oldest, or newest without a step"));
+    }
     let (log, runtime) = (NodeLog(admin.node.clone()), Handle::current());
     let _permit = SEARCHES[usize::from(request.namespace.is_platform())].acquire().await;
     let read = move || {
         let position = |start| runtime.block_on(locate(&log, &stream.name, start)).map_err(unreadable);
-        let (next, until) = (from.map_or(Ok(0), position)?, until.map_or(Ok(u64::MAX), position)?);
-        let mut found = HistoryPage { messages: Vec::new(), next, until, hasnext: true, has_gap: false };
-        let (began, mut bytes, method) =
-            (Instant::now(), 0, if filter.is_some() { Method::Search } else { Method::Scan });
-        while found.hasnext && found.messages.len() < limit && bytes < 16 * PAGE_BYTES && began.elapsed() < SEARCH_LIMIT
-        {
-            let (filter, from, limit) = (filter.as_deref(), found.next, limit - found.messages.len());
-            let wanted = page::Request { stream: &stream.name, filter, from, limit, method };
-            let page = runtime.block_on(page::read(&log, wanted)).map_err(unreadable)?;
-            (found.until, found.has_gap) = (found.until.min(page.horizon.end), found.has_gap || page.has_gap);
-            (found.next, found.hasnext) = (page.next.min(found.until), page.next < found.until);
-            for (ts, message) in page.messages.iter().take_while(|(ts, _)| *ts < found.until) {
-                let shown = format.show_stored(message.as_bytes())?;
-                bytes += message.as_bytes().len() + shown.decoded.json.as_ref().map_or(0, String::len);
-                found.messages.push(StoredMessage { ts: *ts, message: shown });
+        let (from, until) = (from.map_or(Ok(0), position)?, until.map_or(Ok(u64::MAX), position)?);
+        let mut rest = Selection { stream: &stream.name, filter: filter.as_deref(), from, until };
+        let found = match is_backward {
+            true => runtime.block_on(rest.take_newest(&log, limit, search_timer())),
+            false => runtime.block_on(rest.take_oldest(&log, limit, step, search_timer())),
+        };
+        let (found, mut messages, mut decoded_bytes) = (found.map_err(unreadable)?, Vec::new(), 0);
+        for (ts, message) in found.messages {
+            if decoded_bytes >= RANGE_BYTES {
+                rest = if is_backward { Selection { until: ts + 1, ..rest } } else { Selection { from: ts, ..rest } };
+                break;
             }
+            let message = format.show_stored(message.as_bytes())?;
+            decoded_bytes += message.decoded.json.as_ref().map_or(0, String::len);
+            messages.push(StoredMessage { ts, message });
         }
-        Answer::data(&found)
+        let (Selection { from, until, .. }, has_gap) = (rest, found.has_gap);
+        Answer::data(&HistoryPage { messages, next: from, until, hasnext: from < until, has_gap })
+    };
+    run_blocking(read).await?
+}
+
+/// Returns a function that is true for [`SEARCH_LIMIT`].
+fn search_timer() -> impl Fn() -> bool {
+    let began = Instant::now();
+    move || began.elapsed() < SEARCH_LIMIT
+}
+
+/// The platform gets only the topics of its own streams.
+pub async fn level(admin: &Admin, request: Request) -> Result<Answer> {
+    let owner = request.namespace.tenant();
+    let prefix = mqtt::tenant::stored_name(owner, request.query("prefix").unwrap_or_default()).into_owned();
+    let mut streams = declarations(&admin.node);
+    streams.retain(|it| it.kind() == Kind::Stream && mqtt::tenant::of(&it.name) == owner);
+    let (log, runtime) = (NodeLog(admin.node.clone()), Handle::current());
+    let _permit = SEARCHES[usize::from(request.namespace.is_platform())].acquire().await;
+    let read = move || {
+        let (mut names, mut is_complete, has_time) = (BTreeMap::<String, bool>::new(), true, search_timer());
+        for stream in streams {
+            let take = |topic: &str| {
+                let rest = &topic[prefix.len()..];
+                let name = rest.split('/').next().unwrap_or_default();
+                *names.entry(name.to_owned()).or_default() |= name.len() < rest.len();
+                is_complete &= names.len() <= LEVEL_NAMES_MAX || names.pop_last().is_none();
+            };
+            let visit = visit_topics(&log, &stream.name, &prefix, &has_time, take);
+            let has_all = runtime.block_on(visit).map_err(unreadable)?;
+            is_complete &= has_all;
+        }
+        Answer::data(&TopicLevel { names, is_complete })
     };
     run_blocking(read).await?
 }
@@ -158,8 +206,12 @@ pub async fn remove_letters(admin: &Admin, resends: bool, request: Request) -> R
     request.check_filters(&["id"])?;
     let (queue, only) = (find(admin, Kind::Queue, &request)?, request.query("id").map(LetterId::parse).transpose()?);
     let removal = if resends { Removal::Resend } else { Removal::Delete(request.consent) };
+    let why = |count| format!("{count} dead letters stay, as the expiry interval of their publisher has passed");
     match letters::remove(&NodeLog(admin.node.clone()), &queue, only, removal).await? {
-        0 if only.is_some() => Err(Refusal::not_found("no dead letter has this id")),
-        count => Answer::data(&LetterCount { count }),
+        Removed { count: 0, expired: 0 } if only.is_some() => Err(Refusal::not_found("no dead letter has this id")),
+        Removed { count: 0, expired: expired @ 1.. } => Err(Refusal::bad_parameter(why(expired))),
+        Removed { count, expired } => {
+            Ok(Answer::data(&LetterCount { count })?.with_warnings((expired > 0).then(|| why(expired)).as_slice()))
+        }
     }
 }

@@ -11,6 +11,7 @@ import { Rows, useList } from "../../parts/list.js";
 import { clientLink } from "../../parts/names.js";
 import { Card, Page } from "../../parts/page.js";
 import { buttonColumn } from "../../parts/table.js";
+import { useTenants } from "../../parts/tenant.js";
 import { t } from "../../words.js";
 
 /**
@@ -20,6 +21,7 @@ import { t } from "../../words.js";
 
 export function Bans() {
   const found = useList("banned");
+  const tenants = useTenants();
   const kinds = {
     clientid: t("client id"),
     username: t("user"),
@@ -42,6 +44,7 @@ export function Bans() {
             "A network looks like 10.1.0.0/16. A pattern is a regular expression such as ^test-. Without ^ and $ it matches any part of a name.",
           ),
         },
+        ...tenants.fields.map((field) => ({ ...field, note: t("The devices of a tenant have names of their own.") })),
       ],
       whoOf: ({ who }) => who,
       reload: found.reload,

@@ -30,6 +30,7 @@ export function AclRules() {
   const found = useList(["acl", of, hasName && segment(name)].filter(Boolean).join("/"));
   const holders = { clientid: t("one client id"), username: t("one user"), $all: t("everybody") };
   const [actions, access] = [actionNames(), permissionNames()];
+  const places = { first: t("first: it overrides the other rules"), last: t("last: the other rules override it") };
   const isAsked = useBuiltIn("acl", () => true);
   /** @type {import("../../parts/dialog.js").Field[]} */
   const whose = [
@@ -65,11 +66,17 @@ export function AclRules() {
         },
         { name: "action", label: t("Action"), type: "select", choices: choices(actions) },
         { name: "access", label: t("Permission"), type: "select", choices: choices(access) },
+        { name: "place", label: t("Place in its list"), type: "select", choices: choices(places) },
       ],
       yes: t("Add"),
-      action: async ({ holder, name, topic, action, access }) => {
+      action: async ({ holder, name, topic, action, access, place }) => {
         checkHolder({ holder, name });
-        await request("POST", "acl", { body: { ...(holder !== "$all" && { [holder]: name }), topic, action, access } });
+        const [rule, isOfAll] = [{ topic, action, access }, holder === "$all"];
+        if (place === "first") await request("POST", "acl", { body: { ...(!isOfAll && { [holder]: name }), ...rule } });
+        else {
+          const path = isOfAll ? "acl_lists/$all" : `acl_lists/${holder}/${segment(name)}`;
+          await request("PUT", path, { body: { rules: [...(await request("GET", path)).data.rules, rule] } });
+        }
         note(t("The ACL rule is in effect."));
         found.reload();
       },

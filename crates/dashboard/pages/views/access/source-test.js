@@ -65,7 +65,7 @@ export function SourceTest({ purpose, version, tested }) {
   return html`
     <${Card} title=${purpose === "auth" ? t("Test a login") : t("Test a topic")}>
       <p class="note">${t("This node asks only this source, with the values in the form. Nothing is saved.")}</p>
-      <form class="plain" onSubmit=${run}>
+      <form class="plain" onSubmit=${run} onInput=${() => setState({})}>
         <div class="fields sample">${fieldsOf(purpose).map((field) => html`<${Input} key=${field.name} field=${field} />`)}</div>
         <div class="actions"><button aria-busy=${state.isBusy}>${t("Test")}</button></div>
       </form>

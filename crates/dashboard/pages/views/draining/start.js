@@ -63,10 +63,13 @@ export function askDrain(node, serving, then) {
   });
 }
 
-/** @param {string[]} serving @param {() => void} then */
-export function askRebalance(serving, then) {
+/** The difference in clients that needs no rebalance. The API's default suits only large clusters. @param {number} mean */
+export const toleranceOf = (mean) => Math.min(1000, Math.max(2, Math.round(mean / 10)));
+
+/** @param {string[]} serving @param {number} tolerance @param {() => void} then */
+export function askRebalance(serving, tolerance, then) {
   const numbers = [
-    numberField("count", t("Tolerated difference in clients or sessions"), 1000),
+    numberField("count", t("Tolerated difference in clients or sessions"), tolerance),
     numberField("percent", t("Tolerated difference in percent"), 10),
     ...pace(),
   ];

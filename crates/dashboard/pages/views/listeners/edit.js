@@ -1,7 +1,6 @@
 /** Adding, changing and removing a listener on all nodes. A listener is the settings below `listener.TYPE.NAME`. */
 
 import { request } from "../../api.js";
-import { number } from "../../format.js";
 import { html } from "../../html.js";
 import { ask, note } from "../../parts/dialog.js";
 import { choices } from "../../parts/filters.js";
@@ -87,14 +86,9 @@ export const changeListener = (id, onDone) =>
     (/** @type {Error} */ error) => note(error.message, { isError: true }),
   );
 
-/** @param {string} id @param {number} clients @param {() => void} onDone */
-export const removeListener = (id, clients, onDone) =>
-  review({
-    title: t("Remove {name} on all nodes", { name: id }),
-    text: t("Its clients are disconnected, and their wills are published. Connected now: {n}.", { n: number(clients) }),
-    body: { remove: [keyOf(id)] },
-    onDone,
-  });
+/** @param {string} id @param {() => void} onDone */
+export const removeListener = (id, onDone) =>
+  review({ title: t("Remove {name} on all nodes", { name: id }), body: { remove: [keyOf(id)] }, onDone });
 
 /** The beginning of the keys of a listener, or of its gateway. @param {string} id */
 const prefixOf = (id) => (id.startsWith("mqtt:") ? keyOf(id) : id.replace(/:.*/, ".").replace("mqttsn", "mqtt.sn"));

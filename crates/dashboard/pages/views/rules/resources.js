@@ -46,9 +46,11 @@ export function Resources({ catalog }) {
   const toggle = (/** @type {Resource} */ { id, enabled }) =>
     ask({
       title: `${enabled ? t("Switch off") : t("Switch on")}: ${id}`,
-      text: t(
-        "A resource that is off has no connection, and the records of its actions wait. When a buffer is full, its publishers wait too.",
-      ),
+      text: enabled
+        ? t(
+            "A resource that is off has no connection, and the records of its actions wait. When a buffer is full, its publishers wait too.",
+          )
+        : t("It connects again, and sends the records that wait."),
       yes: enabled ? t("Switch off") : t("Switch on"),
       isDanger: enabled,
       action: () => request("PUT", `resources/${segment(id)}`, { body: { enabled: !enabled } }).finally(resources.reload),

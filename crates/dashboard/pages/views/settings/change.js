@@ -97,14 +97,15 @@ export const whenApplied = (applies) =>
 /** @param {{ of: Outcome }} props */
 function Effects({ of: { changes, warnings, nodes, away } }) {
   const line = (/** @type {Effect} */ one) => {
+    const isRemoval = one.new === null && /^listener\.[^.]+\.[^.]+$/.test(one.name);
     const effects = {
-      live: whenApplied(one.applies),
+      live: isRemoval ? t("removed") : whenApplied(one.applies),
       restart: t("needs a restart"),
       shadowed: t("overridden by {source}", { source: translated(one.by ?? "") }),
       none: t("no effect"),
     };
     return html`<li>
-      <b>${one.name}</b> <${Badge} kind=${one.effect === "live" ? "good" : "warn"}>${effects[one.effect]}<//>
+      <b>${one.name}</b> <${Badge} kind=${one.effect === "live" && !isRemoval ? "good" : "warn"}>${effects[one.effect]}<//>
       <div><span class="code">${one.old || "–"} → ${one.new || "–"}</span> ${one.nodes.length < nodes.length && html`<small>${nodeNames(one.nodes)}</small>`}</div>
     </li>`;
   };

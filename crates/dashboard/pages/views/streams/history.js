@@ -1,96 +1,95 @@
 /** The messages of a stream as a list and a plot: on the page of the stream, and for a topic of the tree. */
 
 import { useAnswer } from "../../answer.js";
-import { request, scope, segment } from "../../api.js";
-import { number, time } from "../../format.js";
+import { scope, segment } from "../../api.js";
 import { html } from "../../html.js";
 import { timeColumn } from "../../parts/columns.js";
-import { ask } from "../../parts/dialog.js";
+import { Copyable } from "../../parts/copy.js";
+import { Field } from "../../parts/field.js";
+import { choices } from "../../parts/filters.js";
 import { clientLink, topicText } from "../../parts/names.js";
-import { Card, Facts, Page, State } from "../../parts/page.js";
-import { Table } from "../../parts/table.js";
+import { Card, Page, State } from "../../parts/page.js";
+import { CursorPager, ROWS, Table } from "../../parts/table.js";
 import { href, setQuery, useRoute } from "../../route.js";
-import { useEffect, useMemo, useState } from "../../vendor/preact.js";
+import { useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
-import { numberPaths, Plot, preview, Value } from "../tree/value.js";
+import { Plot, pointOf } from "../tree/value.js";
+import { asSample, FOLLOW_EVERY, PAYLOAD_BYTES, payloadColumn } from "./messages.js";
+import { usePoints } from "./points.js";
 
-/** @typedef {import("../tree/live.js").Sample & { topic: string }} Stored */
+/**
+ * @typedef {import("./messages.js").Stored} Stored
+ * @typedef {{ name: string, tenant?: string, filter?: string }} Source
+ */
 
-/** A page reads so many messages, and so many bytes of each. */
-const MESSAGES_MAX = 5000;
-export const PAYLOAD_BYTES = 4096;
-
-/** A message of a stream or a dead letter, as the topic tree has messages. @param {any} one @returns {Stored} */
-export const asSample = (one) => ({
-  ...one,
-  // A position in the future is no time.
-  at: one.ts && one.ts / 1000 <= Date.now() ? one.ts / 1000 : one.publish_at,
-  publisher: one.from_clientid,
-});
-
-/** @param {Stored} one */
-const show = (one) =>
-  ask({
-    title: one.topic,
-    text: html`<${Value} sample=${one}>
-      <${Facts} rows=${[[t("Published at"), time(one.at)], [t("Publisher"), one.publisher || t("the node")]]} />
-    <//>`,
-    yes: t("Close"),
-  });
-
-/** @returns {import("../../parts/table.js").Column<Stored>} */
-export const payloadColumn = () => ({
-  title: t("Payload"),
-  cell: (one) => html`<span class="code">${preview(one)}</span> <button onClick=${() => show(one)}>${t("Show")}</button>`,
-});
-
-/** Reads page by page, as a search may need several to find anything. @param {string} path @param {Record<string, string | undefined>} query */
-function useMessages(path, query) {
-  const [state, setState] = useState(/** @type {{ data?: Stored[], isCut?: boolean, error?: string }} */ ({}));
-  useEffect(() => {
-    const aborter = new AbortController();
-    const read = async () => {
-      let [data, range, hasMore] = [/** @type {Stored[]} */ ([]), {}, true];
-      while (hasMore && data.length < MESSAGES_MAX) {
-        const wanted = { ...query, ...range, limit: MESSAGES_MAX - data.length, truncate: PAYLOAD_BYTES };
-        const page = (await request("GET", path, { query: wanted, signal: aborter.signal })).data;
-        [data, range, hasMore] = [data.concat(page.messages.map(asSample)), { from: page.next, until: page.until }, page.hasnext];
-      }
-      setState({ data, isCut: hasMore });
-    };
-    setState({});
-    read().catch((error) => aborter.signal.aborted || setState({ error: error.message }));
-    return () => aborter.abort();
-  }, [path, JSON.stringify(query)]);
-  return state;
+/** @param {Source} props */
+function History(props) {
+  const [period, setPeriod] = useState("earliest");
+  const [own, setOwn] = useState({ from: "", until: "" });
+  const periods = {
+    earliest: t("everything"),
+    "-5m": t("5 minutes"),
+    "-1h": t("1 hour"),
+    "-1d": t("1 day"),
+    "-7d": t("7 days"),
+    own: t("from … until …"),
+  };
+  // The field has the time zone of the browser, and the node may have another.
+  const utc = (/** @type {string} */ local) => (Date.parse(local) > 0 ? new Date(local).toISOString() : undefined);
+  const range = period === "own" ? { from: utc(own.from), until: utc(own.until) } : { from: period };
+  const bound = (/** @type {"from" | "until"} */ name, /** @type {string} */ label) =>
+    html`<${Field} name=${name} label=${label} type="datetime-local" step="1" value=${own[name]}
+      onChange=${(/** @type {string} */ value) => setOwn({ ...own, [name]: value })} />`;
+  return html`
+    <${Card} title=${t("History")} note=${props.name} wide>
+      <div class="filters">
+        <${Field} name="period" label=${t("Period")} choices=${choices(periods)} value=${period} onChange=${setPeriod} />
+        ${period === "own" && [bound("from", t("From")), bound("until", t("Until"))]}
+      </div>
+      <${Messages} key=${JSON.stringify([props, range])} ...${props} range=${range} />
+    <//>
+  `;
 }
 
-/** @param {{ name: string, tenant?: string, filter?: string }} props */
-function History({ name, tenant, filter }) {
-  const [from, setFrom] = useState("-1h");
-  const found = useMessages(`streams/${segment(name)}/messages`, { filter, from, _tenant: tenant });
-  const samples = found.data ?? [];
-  const newestFirst = useMemo(() => found.data && [...found.data].reverse(), [found.data]);
-  const paths = filter && !/[+#]/.test(filter) ? numberPaths(samples) : [];
-  const periods = { "-5m": t("5 minutes"), "-1h": t("1 hour"), "-1d": t("1 day"), "-7d": t("7 days"), earliest: t("everything") };
-  const actions = html`<select aria-label=${t("Period")} value=${from} onChange=${(/** @type {any} */ event) => setFrom(event.target.value)}>
-    ${Object.entries(periods).map(([value, label]) => html`<option value=${value}>${label}</option>`)}
-  </select>`;
+/** @param {Source & { range: { from?: string, until?: string } }} props */
+function Messages({ name, tenant, filter, range }) {
+  const [path, query] = [`streams/${segment(name)}/messages`, { filter, ...range, _tenant: tenant }];
+  const [passed, setPassed] = useState(/** @type {string[]} */ ([]));
+  const until = passed.at(-1) ?? range.until;
+  const wanted = { ...query, until, order: "newest", limit: ROWS, truncate: PAYLOAD_BYTES };
+  /** @type {import("../../answer.js").Live<{ messages: any[], until: number, hasnext: boolean, has_gap: boolean }>} */
+  const found = useAnswer(path, wanted, { every: until ? 0 : FOLLOW_EVERY, isKept: true });
+  const { data } = found;
+  const rows = data?.messages.map(asSample);
+  const isOneTopic = Boolean(filter) && !/[+#]/.test(filter ?? "");
   /** @type {import("../../parts/table.js").Column<Stored>[]} */
   const columns = [
     timeColumn(t("Time"), (one) => one.at),
-    ...(paths.length ? [] : [{ title: t("Topic"), cell: (/** @type {Stored} */ one) => topicLink(name, tenant, one.topic) }]),
+    ...(isOneTopic ? [] : [{ title: t("Topic"), cell: (/** @type {Stored} */ one) => topicLink(name, tenant, one.topic) }]),
     { title: t("Publisher"), cell: (one) => clientLink(one.publisher) },
-    payloadColumn(),
+    payloadColumn(path, (one) => ({ from: one.ts, _tenant: tenant })),
   ];
-  const cut = t("These are the first {n} messages of the period. A shorter one shows the latest.", { n: number(samples.length) });
+  const empty = data?.hasnext
+    ? t("Nothing so far. Next searches further back.")
+    : t("The stream has no such message in this period.");
+  const hasNumbers = isOneTopic && rows?.some((one) => pointOf(one).numbers.size > 0);
   return html`
-    <${Card} title=${t("History")} note=${name} actions=${actions} wide>
-      <${State} of=${found} />
-      <div class="state">${found.isCut && html`<p class="message warn" role="status">${cut}</p>`}</div>
-      ${paths.length > 0 && html`<${Plot} samples=${samples} paths=${paths} />`}
-      <${Table} caption=${t("History")} columns=${columns} rows=${newestFirst} empty=${t("The stream has no such message in this period.")} />
-    <//>
+    <${State} of=${found} />
+    <div class="state">
+      ${data?.has_gap && html`<p class="message warn" role="status">${t("Some messages of this page are lost.")}</p>`}
+      ${hasNumbers && html`<${WholePlot} path=${path} query=${query} />`}
+    </div>
+    <${Table} caption=${t("History")} columns=${columns} rows=${rows} id=${(/** @type {Stored} */ one) => one.ts} empty=${empty} />
+    <${CursorPager} passed=${passed} next=${data?.hasnext && String(data.until)} onChange=${found.isOld ? () => {} : setPassed} />
+  `;
+}
+
+/** @param {{ path: string, query: import("./points.js").Query }} props */
+function WholePlot({ path, query }) {
+  const { points, step, next, error } = usePoints(path, query);
+  return html`
+    <${State} of=${{ data: next, error }} />
+    <${Plot} points=${points} note=${step ? t("A sample of the whole period. A shorter one has each message.") : ""} />
   `;
 }
 
@@ -101,13 +100,18 @@ const topicLink = (name, tenant, topic) =>
 /** @param {{ name: string, tenant?: string }} props */
 export function StreamPage({ name, tenant }) {
   const { filter } = useRoute().query;
+  const { data } = useAnswer(`streams/${segment(name)}`, { _tenant: tenant }, { every: 0 });
   const submit = (/** @type {any} */ event) => {
     event.preventDefault();
-    setQuery({ filter: event.target.elements.filter.value });
+    setQuery({ filter: event.target.elements.filter.value.trim() });
   };
   return html`
     <${Page} title=${name}>
       <p><a href=${href(["streams"])}>${t("Streams and queues")}</a></p>
+      <${Card} title=${t("Subscribe")}>
+        <p>${t("A client gets all messages by this filter, and then the new ones. Instead of earliest it can name a time, such as -1h.")}</p>
+        <${Copyable} label=${t("Subscription")} value=${data?.subscription ?? ""} />
+      <//>
       <form class="watch" onSubmit=${submit} key=${filter}>
         <label for="history-filter">${t("Topic filter")}</label>
         <input id="history-filter" name="filter" class="code" autocomplete="off" spellcheck=${false} defaultValue=${filter} placeholder="dev/4711/#" />
@@ -126,10 +130,10 @@ function matches(filter, topic) {
   return !(topic.startsWith("$") && /^[+#]/.test(filter)) && Array.from({ length: end }).every((_, at) => fits(at));
 }
 
-/** The history of a topic in the first stream that has it. @param {{ topic: string }} props */
+/** The history of a topic in each stream that takes it. @param {{ topic: string }} props */
 export function TopicHistory({ topic }) {
   /** @type {import("../../answer.js").Live<import("../streams.js").Declared[]>} */
   const { data = [] } = useAnswer("streams", {}, { every: 0 });
-  const stream = data.find((one) => Boolean(one.tenant) === Boolean(scope()) && matches(one.filter, topic));
-  return html`<div>${stream && html`<${History} name=${stream.name} filter=${topic} />`}</div>`;
+  const streams = data.filter((one) => Boolean(one.tenant) === Boolean(scope()) && matches(one.filter, topic));
+  return html`<div class="state">${streams.map(({ name }) => html`<${History} key=${name} name=${name} filter=${topic} />`)}</div>`;
 }

@@ -10,10 +10,11 @@ import { Card, Facts } from "../../parts/page.js";
 import { href } from "../../route.js";
 import { useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
+import { wholeRetained } from "../retained.js";
 import { TopicHistory } from "../streams/history.js";
 import { levelName, useLevel } from "./level.js";
 import { latest } from "./live.js";
-import { numberPaths, Plot, preview, Value } from "./value.js";
+import { Plot, pointOf, preview, Value } from "./value.js";
 
 /** @typedef {import("./live.js").Sample} Sample */
 
@@ -33,7 +34,7 @@ export function Detail({ tree, topic, onWatch, onDeleted }) {
   const node = tree.live.find(topic);
   const samples = node?.messages ?? [];
   const shown = pinned ?? latest(whole.data ?? own, node);
-  const [paths, retained, names] = [numberPaths(samples), (below ?? 0) + (own ? 1 : 0), topic.split("/")];
+  const [retained, names] = [(below ?? 0) + (own ? 1 : 0), topic.split("/")];
   const crumb = (/** @type {string} */ name, /** @type {number} */ at) => [
     at > 0 && html`<span>/</span>`,
     html`<button onClick=${() => tree.select(names.slice(0, at + 1).join("/"))}>${levelName(name)}</button>`,
@@ -55,7 +56,8 @@ export function Detail({ tree, topic, onWatch, onDeleted }) {
     </section>
     ${
       shown &&
-      html`<${Value} sample=${shown} previous=${samples[samples.indexOf(shown) - 1]}>
+      html`<${Value} sample=${shown} previous=${samples[samples.indexOf(shown) - 1]}
+        fetchWhole=${shown.at === own?.at ? () => wholeRetained(topic) : undefined}>
         <${Facts} rows=${[
           [t("Published at"), time(shown.at)],
           [t("Publisher"), shown.publisher ? clientLink(shown.publisher) : t("the node")],
@@ -63,7 +65,7 @@ export function Detail({ tree, topic, onWatch, onDeleted }) {
         ]} />
       <//>`
     }
-    ${paths.length > 0 && html`<${Plot} samples=${samples} paths=${paths} />`}
+    <${Plot} points=${samples.map(pointOf)} />
     ${(samples.length > 0 || pinned) && html`<${History} samples=${samples} pinned=${pinned} pin=${pin} />`}
     <${TopicHistory} topic=${topic} />
   `;

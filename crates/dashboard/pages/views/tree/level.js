@@ -18,6 +18,8 @@ import { preview } from "./value.js";
 
 /** Rows of a level that come only from live traffic. */
 const LIVE_ROWS_MAX = 100;
+/** A search in the streams may take seconds. */
+const STREAMS_EVERY = 60_000;
 const FIRST_PAGE = { start: "", cursors: /** @type {string[]} */ ([]) };
 const ORDER = new Intl.Collator("en", { numeric: true });
 
@@ -41,8 +43,12 @@ export function Level({ tree, prefix, node }) {
   const { branches = [], cursor } = level.data ?? {};
   const retained = new Map(branches.map((branch) => [branch.topic.slice(prefix.length), branch]));
   const seen = cursors.length > 0 || !node ? [] : [...node.children.keys()];
+  /** @type {import("../../answer.js").Live<{ names: Record<string, boolean>, is_complete: boolean }>} */
+  const inStreams = useAnswer(cursors.length > 0 ? null : "stream_topics", { prefix: prefix + start }, { every: STREAMS_EVERY });
+  const stored = new Map(Object.entries(inStreams.data?.names ?? {}).map(([rest, hasBelow]) => [start + rest, hasBelow]));
+  const isPartial = inStreams.data?.is_complete === false;
   const onlyLive = seen.filter((name) => name.startsWith(start) && !retained.has(name));
-  const names = [...retained.keys(), ...onlyLive.slice(0, LIVE_ROWS_MAX)].sort(ORDER.compare);
+  const names = [...new Set([...retained.keys(), ...stored.keys(), ...onlyLive.slice(0, LIVE_ROWS_MAX)])].sort(ORDER.compare);
   const [hidden, hasPages] = [onlyLive.length - LIVE_ROWS_MAX, Boolean(cursor) || cursors.length > 0];
   const search = (/** @type {any} */ event) => setPage({ start: event.currentTarget.value.replaceAll("/", ""), cursors: [] });
   const pager = html`
@@ -50,15 +56,16 @@ export function Level({ tree, prefix, node }) {
     <button disabled=${!cursor || level.isOld} onClick=${() => cursor && setPage({ start, cursors: [...cursors, cursor] })}>${t("Next")}</button>
   `;
   const row = (/** @type {string} */ name) =>
-    html`<${Row} key=${`/${name}`} tree=${tree} topic=${prefix + name} name=${name} branch=${retained.get(name)} node=${node?.children.get(name)} />`;
+    html`<${Row} key=${`/${name}`} tree=${tree} topic=${prefix + name} name=${name} branch=${retained.get(name)} node=${node?.children.get(name)} hasStored=${stored.get(name)} />`;
   return html`
     <div class="level">
       <${State} of=${level} />
       ${
-        (hasPages || hidden > 0 || page !== FIRST_PAGE) &&
+        (hasPages || hidden > 0 || isPartial || page !== FIRST_PAGE) &&
         html`<div class="tools">
           <input type="search" aria-label=${t("Name begins with")} placeholder=${t("Name begins with")} autocapitalize="off" value=${start} onInput=${search} />
           ${hasPages && pager}
+          ${isPartial && html`<span class="note">${t("Streams may have more.")}</span>`}
           ${hidden > 0 && html`<span class="note">${t("{n} more with traffic", { n: number(hidden) })}</span>`}
         </div>`
       }
@@ -68,14 +75,14 @@ export function Level({ tree, prefix, node }) {
   `;
 }
 
-/** @param {{ tree: Tree, topic: string, name: string, branch?: Branch, node?: LiveNode }} props */
-function Row({ tree, topic, name, branch, node }) {
+/** @param {{ tree: Tree, topic: string, name: string, branch?: Branch, node?: LiveNode, hasStored?: boolean }} props */
+function Row({ tree, topic, name, branch, node, hasStored }) {
   const { live, selected, select } = tree;
   const [isAboveSelected, isAboveFilter] = [selected, live.filter].map((path) => Boolean(path?.startsWith(`${topic}/`)));
   const [isOpen, setOpen] = useState(false);
   useEffect(() => void (isAboveSelected && setOpen(true)), [isAboveSelected]);
   useEffect(() => void (isAboveFilter && setOpen(true)), [isAboveFilter]);
-  const hasChildren = Boolean(branch?.below || node?.children.size);
+  const hasChildren = Boolean(branch?.below || node?.children.size || hasStored);
   const message = latest(branch?.message, node);
   const rate = node && live.isRunning ? live.rateOf(node) : 0;
   const choose = (/** @type {any} */ event) => {

@@ -3,19 +3,27 @@
 import { bytes } from "../../format.js";
 import { html } from "../../html.js";
 import { Chart } from "../../parts/chart.js";
+import { note } from "../../parts/dialog.js";
 import { Card } from "../../parts/page.js";
-import { formOf, forms, payloadText } from "../../parts/payload.js";
-import { useMemo, useState } from "../../vendor/preact.js";
+import { formOf, forms, isJson, payloadText } from "../../parts/payload.js";
+import { useMemo, useRef, useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 
-/** @typedef {import("./live.js").Sample} Sample */
+/**
+ * @typedef {import("./live.js").Sample} Sample
+ * @typedef {{ at: number, numbers: Map<string, number> }} Point The numbers of a message by their paths.
+ */
 
 const PREVIEW_CHARS = 120;
 /** Longer JSON has no colours. */
 const COLOURED_CHARS_MAX = 20_000;
 /** Limits of the search for numbers in JSON. */
-const NUMBERS_MAX = 100;
+const NUMBERS_MAX = 1000;
 const DEPTH_MAX = 8;
+/** A plot offers the numbers of so many of its last messages. */
+const OFFERING_POINTS = 200;
+/** Numbers that are plotted only on demand. */
+const BOOKKEEPING = /(^|\.)(timestamp|ts|time|seq|bdSeq)$/;
 
 /** Computes something once for each message. @template T @param {(sample: Sample) => T} compute @returns {(sample: Sample) => T} */
 function cached(compute) {
@@ -40,14 +48,25 @@ export const preview = cached((sample) => {
   return text.slice(0, PREVIEW_CHARS).replace(/\s+/g, " ");
 });
 
-/** The numbers of a payload by their paths. The payload itself has the empty path. */
-const numbersOf = cached((sample) => {
+/**
+ * The members of an object or a list. A named item of a list, such as a metric of Sparkplug, has another place in each message.
+ * @param {object} value @returns {[string, unknown][]}
+ */
+const membersOf = (value) =>
+  Object.entries(value).map(([key, item]) => {
+    const name = Array.isArray(value) ? (item?.name ?? item?.alias) : undefined;
+    if (name === undefined) return [key, item];
+    return [String(name), Object.entries(item).find(([field]) => /(^|_)value$/.test(field))?.[1] ?? item];
+  });
+
+/** The payload itself has the empty path. @type {(sample: Sample) => Point} */
+export const pointOf = cached((sample) => {
   /** @type {Map<string, number>} */
   const found = new Map();
   /** @type {(value: unknown, path: string[]) => void} */
   const visit = (value, path) => {
     if (found.size >= NUMBERS_MAX || path.length > DEPTH_MAX || value === null) return;
-    if (typeof value === "object") for (const [name, inner] of Object.entries(value)) visit(inner, [...path, name]);
+    if (typeof value === "object") for (const [name, inner] of membersOf(value)) visit(inner, [...path, name]);
     else if (String(value).trim() && Math.abs(Number(value)) < 1e100) found.set(path.join("."), Number(value));
   };
   const text = payloadText(decoded(sample), "text");
@@ -56,7 +75,7 @@ const numbersOf = cached((sample) => {
   } catch {
     visit(text, []);
   }
-  return found;
+  return { at: sample.at, numbers: found };
 });
 
 /** Colours the lines of JSON, and marks those that the previous message lacks. @param {string} text @param {string} before */
@@ -70,21 +89,30 @@ function coloured(text, before) {
   });
 }
 
-/** @param {{ sample: Sample, previous?: Sample, children?: unknown }} props */
-export function Value({ sample, previous = sample, children }) {
+/** @param {{ sample: Sample, previous?: Sample, fetchWhole?: () => Promise<Sample>, children?: unknown }} props */
+export function Value({ sample: given, previous, fetchWhole, children }) {
+  const [whole, setWhole] = useState(/** @type {Sample | undefined} */ (undefined));
+  const sample = whole?.at === given.at ? whole : given;
   const [chosen, choose] = useState(/** @type {import("../../parts/payload.js").Form | undefined} */ (undefined));
   const raw = useMemo(() => payloadOf(sample), [sample]);
   const form = chosen ?? (sample.json === undefined ? formOf(raw) : "json");
   const all = form === "json" ? decoded(sample) : raw;
   const [text, size] = [payloadText(all, form), bytes(sample.size)];
-  const shown = form === "json" && text.length < COLOURED_CHARS_MAX ? coloured(text, payloadText(decoded(previous), form)) : text;
-  const note = raw.length < sample.size ? t("the first {shown} of {size}", { shown: bytes(raw.length), size }) : size;
+  const shown =
+    form === "json" && text.length < COLOURED_CHARS_MAX ? coloured(text, payloadText(decoded(previous ?? sample), form)) : text;
+  const isCut = form === "json" && sample.json !== undefined ? !isJson(sample.json) : raw.length < sample.size;
+  const showAll = () => fetchWhole?.().then(setWhole, (/** @type {Error} */ error) => note(error.message, { isError: true }));
+  const cut = html`<p class="message warn">
+    ${t("Only the first {shown} are shown.", { shown: bytes(all.length) })}${" "}
+    ${fetchWhole && html`<button type="button" onClick=${showAll}>${t("Show all")}</button>`}
+  </p>`;
   const button = (/** @type {any} */ { value, label }) =>
-    html`<button aria-pressed=${String(value === form)} onClick=${() => choose(value)}>${label}</button>`;
+    html`<button type="button" aria-pressed=${String(value === form)} onClick=${() => choose(value)}>${label}</button>`;
   const actions = html`<div class="switch" role="group" aria-label=${t("Form")}>${forms().map(button)}</div>`;
   return html`
-    <${Card} title=${t("Payload")} note=${note} actions=${actions}>
+    <${Card} title=${t("Payload")} note=${size} actions=${actions}>
       ${all.length ? html`<pre tabindex="0">${shown}</pre>` : html`<p class="message">${t("It is empty.")}</p>`}
+      ${isCut && cut}
       ${sample.json_error && html`<p class="message warn">${t("It does not decode: {why}", { why: sample.json_error })}</p>`}
       ${children}
     <//>
@@ -94,20 +122,23 @@ export function Value({ sample, previous = sample, children }) {
 /** @param {number | null} value */
 const exact = (value) => (value === null ? "–" : String(Number(value.toPrecision(15))));
 
-/** The paths of the numbers in the last messages. @param {Sample[]} samples */
-export const numberPaths = (samples) => [...new Set(samples.slice(-10).flatMap((sample) => [...numbersOf(sample).keys()]))];
-
-/** @param {{ samples: Sample[], paths: string[] }} props */
-export function Plot({ samples, paths }) {
-  const [path, choose] = useState(paths[0]);
+/** Shows nothing if the last points have no number. @param {{ points: Point[], note?: string }} props */
+export function Plot({ points, note }) {
+  const [chosen, choose] = useState(/** @type {string | undefined} */ (undefined));
+  const paths = [...new Set(points.slice(-OFFERING_POINTS).flatMap((point) => [...point.numbers.keys()]))];
+  const usual = useRef(/** @type {string | undefined} */ (undefined));
+  usual.current ??= paths.find((one) => !BOOKKEEPING.test(one)) ?? paths[0];
+  const path = chosen ?? usual.current;
+  if (path === undefined) return html`<div class="state"></div>`;
   const label = (/** @type {string} */ one) => one || t("Value");
-  const lines = [{ label: label(path), color: "--one", values: samples.map((sample) => numbersOf(sample).get(path) ?? null) }];
+  const own = points.filter((point) => point.numbers.has(path));
+  const lines = [{ label: label(path), color: "--one", values: own.map((point) => point.numbers.get(path) ?? null) }];
   const actions = html`<select aria-label=${t("Number to plot")} value=${path} onChange=${(/** @type {any} */ event) => choose(event.target.value)}>
     ${[...new Set([...paths, path])].map((one) => html`<option key=${one} value=${one}>${label(one)}</option>`)}
   </select>`;
   return html`
-    <${Card} title=${t("Plot")} actions=${actions}>
-      <${Chart} title=${label(path)} times=${samples.map((sample) => sample.at)} lines=${lines} format=${exact} isFitted />
+    <${Card} title=${t("Plot")} note=${note} actions=${actions}>
+      <${Chart} title=${label(path)} times=${own.map((point) => point.at)} lines=${lines} format=${exact} isFitted />
     <//>
   `;
 }

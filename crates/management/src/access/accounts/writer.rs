@@ -54,6 +54,11 @@ impl AccountChange {
         }
     }
 
+    /// True if an administrator of the platform is none after it.
+    pub fn demotes(&self) -> bool {
+        self.role.is_some_and(|role| role != Role::Administrator) || matches!(self.tenant, Some(Some(_)))
+    }
+
     pub fn password(&self) -> Option<&str> {
         let AccountSecret::Password(password) = self.secret.as_ref()? else { return None };
         Some(password)
@@ -133,6 +138,18 @@ impl Accounts {
             self.store(kind, id, Some(account.clone())).await?;
         }
         Ok(account)
+    }
+
+    /// Refuses to take the rights of the platform's only administrator.
+    pub fn check_other_administrator(&self, name: &str) -> Result<()> {
+        let mut all = self.list(AccountKind::User);
+        all.retain(|(_, it)| it.role == Role::Administrator && it.tenant.is_none());
+        match &all[..] {
+            [(only, _)] if only == name => {
+                Err(Refusal::bad_parameter(format!("{name} is the only administrator. Add another one first")))
+            }
+            _ => Ok(()),
+        }
     }
 
     pub async fn remove(&self, kind: AccountKind, id: &str) -> Result<()> {

@@ -169,6 +169,7 @@ impl Worker {
                 send_reply(reply, (grant, profile.map(|asked| asked.profile.clone())));
             }
             ClientCommand::History { client, reply } => send_reply(reply, fx.history.events_of_client(&client)),
+            ClientCommand::Refused(reply) => send_reply(reply, fx.history.refused.clone()),
             ClientCommand::Kick { client, reply } => {
                 send_reply(reply, shard.kick(&client, now, fx) || replica.is_some_and(|replica| replica.kick(&client)));
             }

@@ -1,23 +1,42 @@
-/** The dead letters of a declared queue. */
+/** A declared queue: how workers subscribe, its dead letters and its waiting jobs. */
 
 import { useAnswer } from "../../answer.js";
 import { may, request, segment } from "../../api.js";
 import { number } from "../../format.js";
 import { html } from "../../html.js";
 import { numberColumn, timeColumn } from "../../parts/columns.js";
+import { Copyable } from "../../parts/copy.js";
 import { ask, note } from "../../parts/dialog.js";
 import { topicText } from "../../parts/names.js";
 import { Card, Page, State } from "../../parts/page.js";
-import { buttonColumn, ROWS, Table } from "../../parts/table.js";
+import { buttonColumn, CursorPager, ROWS, Table } from "../../parts/table.js";
 import { href } from "../../route.js";
 import { useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
-import { asSample, PAYLOAD_BYTES, payloadColumn } from "./history.js";
+import { Messages } from "../queue.js";
+import { asSample, PAYLOAD_BYTES, payloadColumn } from "./messages.js";
 
-/** @typedef {import("./history.js").Stored & { id: string, failed_at: number, cause: string, deliveries: number }} Letter */
+/** @typedef {import("./messages.js").Stored & { id: string, failed_at: number, cause: string, deliveries: number }} Letter */
 
 /** @param {{ name: string, tenant?: string }} props */
-export function DeadLetters({ name, tenant }) {
+export function QueuePage({ name, tenant }) {
+  const { data } = useAnswer(`queues/${segment(name)}`, { _tenant: tenant }, { every: 0 });
+  const jobs = data && `shared/${segment(data.subscription)}/mqueue_messages`;
+  return html`
+    <${Page} title=${name}>
+      <p><a href=${href(["streams", "queues"])}>${t("Streams and queues")}</a></p>
+      <${Card} title=${t("Subscribe")}>
+        <p>${t("A worker subscribes to this filter with QoS 1 and a persistent session, and acknowledges each job when it is done.")}</p>
+        <${Copyable} label=${t("Subscription")} value=${data?.subscription ?? ""} />
+      <//>
+      <${DeadLetters} name=${name} tenant=${tenant} />
+      <div class="state">${jobs && html`<${Messages} title=${t("Waiting jobs")} path=${jobs} tenant=${tenant} />`}</div>
+    <//>
+  `;
+}
+
+/** @param {{ name: string, tenant?: string }} props */
+function DeadLetters({ name, tenant }) {
   const path = `queues/${segment(name)}/dead_letters`;
   // The id of the last letter of each earlier page.
   const [passed, setPassed] = useState(/** @type {string[]} */ ([]));
@@ -49,24 +68,14 @@ export function DeadLetters({ name, tenant }) {
     { title: t("Topic"), cell: (one) => topicText(one.topic) },
     { title: t("Cause"), cell: (one) => one.cause },
     numberColumn(t("Deliveries of a job"), (one) => one.deliveries),
-    payloadColumn(),
+    payloadColumn(path, (one) => ({ after: rows?.[rows.indexOf(one) - 1]?.id ?? passed.at(-1), _tenant: tenant })),
     ...buttonColumn(may("operator"), (/** @type {Letter} */ one) => buttons(one.id, t("Resend"), t("Delete"))),
   ];
-  const hasNext = Boolean(found.data?.hasnext);
   return html`
-    <${Page} title=${name}>
-      <p><a href=${href(["streams", "queues"])}>${t("Streams and queues")}</a></p>
-      <${Card} title=${t("Dead letters")} wide actions=${may("operator") && rows?.length ? buttons(undefined, t("Resend all"), t("Delete all")) : null}>
-        <${State} of=${found} />
-        <${Table} caption=${t("Dead letters")} columns=${columns} rows=${rows} id=${(/** @type {Letter} */ one) => one.id} empty=${t("No job has failed.")} />
-        ${
-          (hasNext || passed.length > 0) &&
-          html`<nav class="pager" aria-label=${t("Pages of the list")}>
-            <button disabled=${passed.length === 0} onClick=${() => setPassed(passed.slice(0, -1))}>${t("Previous")}</button>
-            <button disabled=${!hasNext} onClick=${() => setPassed([...passed, rows?.at(-1)?.id ?? ""])}>${t("Next")}</button>
-          </nav>`
-        }
-      <//>
+    <${Card} title=${t("Dead letters")} wide actions=${may("operator") && rows?.length ? buttons(undefined, t("Resend all"), t("Delete all")) : null}>
+      <${State} of=${found} />
+      <${Table} caption=${t("Dead letters")} columns=${columns} rows=${rows} id=${(/** @type {Letter} */ one) => one.id} empty=${t("No job has failed.")} />
+      <${CursorPager} passed=${passed} next=${found.data?.hasnext && rows?.at(-1)?.id} onChange=${setPassed} />
     <//>
   `;
 }
