@@ -118,6 +118,7 @@ GET nodes/SELF/clients/c1
 GET nodes/SELF/clients/username/joe
 GET clients/c1/history
 GET refused_clients
+GET banned/clientid_re/c/sessions
 GET clients/c1/mqueue
 GET clients/c1/mqueue_messages
 GET clients/c1/mqueue_download
@@ -480,6 +481,7 @@ fn every_path_answers_as_the_document_says() {
         "POST data/tenants/acme/export\nPOST data/tenants/acme/import {{\"filename\":{}}}",
         export["data"]["filename"]
     ));
+    node.connect("refused").login("joe", "wrong").send().packet();
     call(VIEWS);
     call(&removal_of_a_message(&node));
     call(DECLARATIONS);

@@ -357,8 +357,8 @@ mod tests {
     }
 
     #[test]
-    fn a_fleet_is_measured_at_a_small_size() {
-        measure_briefly("million", "");
+    fn the_ways_to_publish_and_save_are_measured_at_a_small_size() {
+        measure_briefly("million/stream,million/publish", "");
     }
 
     #[test]

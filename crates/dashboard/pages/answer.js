@@ -2,6 +2,7 @@
 
 import { request } from "./api.js";
 import { useCallback, useEffect, useRef, useState } from "./vendor/preact.js";
+import { t } from "./words.js";
 
 /** Interval of live data, in milliseconds. */
 const EVERY = 5000;
@@ -9,7 +10,7 @@ const EVERY = 5000;
 /**
  * @template T
  * @typedef {{ data: T | undefined, meta: import("./api.js").Answer<T>["meta"], error: string | undefined, isOld: boolean,
- *   reload: () => void }} Live `isOld` is true while the shown answer is that of another filter or page.
+ *   isMissing?: boolean, reload: () => void }} Live `isOld` is true while the shown answer is that of another filter or page.
  */
 
 /**
@@ -58,5 +59,13 @@ export function useAnswer(path, query = {}, { every = EVERY, isKept = false, has
   }, [key, every]);
   const reload = useCallback(() => load.current(), []);
   const current = state.key === key || (isKept && path !== null) ? state : { answer: undefined, error: undefined };
-  return { data: current.answer?.data, meta: current.answer?.meta, error: current.error, isOld: state.key !== key, reload };
+  const isMissing = current.error === t("It does not exist any more.");
+  return {
+    data: current.answer?.data,
+    meta: current.answer?.meta,
+    error: current.error,
+    isOld: state.key !== key,
+    isMissing,
+    reload,
+  };
 }

@@ -170,6 +170,8 @@ function sentence(word) {
     "Bad Request": t("The node cannot read the request. It may be larger than 8 MB."),
   };
   const rules = word.match(/^Found rules \[(.*)\] depends on this resource/s)?.[1].replace(/<<|(\/utf8)?>>/g, "");
+  const types = word.match(/^a topic needs its message: (.*)/s)?.[1];
+  if (types) return t("Enter one of these as the message type: {types}", { types });
   if (rules) return t("Switch these rules off first, as they use the resource: {rules}", { rules });
   return sentences[word] ?? translated(String(word).replace(/^Bad Arguments: /, ""));
 }

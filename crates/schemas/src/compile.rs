@@ -94,8 +94,8 @@ impl Compiler<'_> {
             return Ok(GoogleFileResolver::new().open_file(name).ok().map(Into::into));
         };
         // Only its debug form has the place.
-        let file =
-            File::from_source(name, source.trim_start_matches('\u{feff}')).map_err(|it| explain(name, format!("{it:?}")))?;
+        let file = File::from_source(name, source.trim_start_matches('\u{feff}'))
+            .map_err(|it| explain(name, format!("{it:?}")))?;
         self.work.check(file.file_descriptor_proto()).map_err(|why| format!("{name}: {why}"))?;
         Ok(Some(file.into()))
     }

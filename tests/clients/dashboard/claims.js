@@ -1,7 +1,7 @@
 // The questions and confirmations of the pages, each against what a client then sees.
 import assert from "node:assert/strict";
 import { a, act, actWithLoss, apply, b, cells, click, confirm, connect, dialog, fill, get, heading, http, keepPassword, logIn, looksRight } from "./browser.js";
-import { mayConnect, mayPublish, open, page, row, send, shows, step, submit, until, withoutNetwork } from "./browser.js";
+import { mayConnect, mayPublish, open, page, question, row, send, shows, step, submit, until, withoutNetwork } from "./browser.js";
 
 const KEPT = { clean: false, properties: { sessionExpiryInterval: 600 } };
 const PUMP = { username: "pump", password: "secret-1" };
@@ -48,6 +48,35 @@ await step("a pasted name loses its blanks, and a ban reaches the device of a te
   await shows("p1 is banned.");
   await until(async () => !(await mayConnect(b, "p1", PUMP)));
   assert.ok(await mayConnect(b, "p1"));
+});
+
+await step("a ban by a pattern and the removal of a user count their clients", async () => {
+  const pair = [await connect(a, "t-1"), await connect(b, "t-2")];
+  await open("bans");
+  await click("Add");
+  await submit({ as: ["clientid_re"], who: "^t-" });
+  await question.getByText("Sessions that this ban ends: 2.").waitFor();
+  assert.ok(pair.every((one) => one.connected));
+  await click("Ban", question);
+  await until(() => pair.every((one) => !one.connected));
+  const user = { username: "valve", password: "secret-2" };
+  await send("POST", "auth_username", user);
+  const valve = await connect(a, "v1", user);
+  await open("authentication/users");
+  await click("Remove", row("valve"));
+  await dialog.getByText(/its clients are disconnected.*Clients now: 1\./).waitFor();
+  await confirm();
+  await until(() => !valve.connected);
+});
+
+await step("the stream of a tenant leads to the tenant's own publisher", async () => {
+  await send("POST", "streams", { name: "meters", filter: "dev/#", tenant: "acme" });
+  await (await connect(b, "p2", PUMP)).publishAsync("dev/1", "7", { qos: 1 });
+  await open("streams");
+  await row("meters").getByRole("link", { name: "meters" }).click();
+  await page.getByRole("link", { name: "p2" }).click();
+  await shows(`Connected to ${b.name}`);
+  await click("Leave the tenant");
 });
 
 await step("a new ACL rule takes the chosen place", async () => {

@@ -51,9 +51,10 @@ await step("a node is drained, and returns to service", async () => {
 await step("a rebalance is refused, stopped, and run to its end", async () => {
   const clients = await Promise.all(Array.from({ length: 12 }, (_, n) => connect(b, `crowd-${n}`)));
   await open("draining");
-  await shows(IDLE);
+  await shows(IDLE, "A node has far fewer clients than the others.");
   await click("Rebalance");
-  await submit();
+  assert.equal(await dialog.locator("[name=count]").inputValue(), "2");
+  await submit({ count: "1000" });
   await dialog.getByText("The nodes are balanced").waitFor();
   await confirm({ count: "2", wait_health_check: "3600" });
   await row(b.name, "gives clients away").waitFor();

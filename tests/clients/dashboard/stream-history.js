@@ -1,6 +1,6 @@
 // The history of topics in streams, whatever its length.
 import assert from "node:assert/strict";
-import { b, card, cells, click, connect, dialog, fill, get, inChinese, looksRight, open, page, row, send, shows, showsChinese, step, until } from "./browser.js";
+import { b, card, click, connect, dialog, fill, get, inChinese, looksRight, open, page, row, send, shows, showsChinese, step, until } from "./browser.js";
 
 const history = page.locator('section:has(> header h2:text-is("History"))');
 const plot = history.locator("[role=slider]");
@@ -15,17 +15,21 @@ await step("a long history begins with its newest message, turns pages, follows,
   const publish = (n) => meter.publishAsync("plant/7/temp", `{"timestamp":1,"n":${n}}`, { qos: 1 });
   for (let first = 0; first < 7200; first += 20) await Promise.all(Array.from({ length: 20 }, (_, n) => publish(first + n)));
   await open("streams/streams/long?filter=plant/7/temp");
-  await until(async () => (await cells(row())).Payload.includes('"n":7199}'));
+  await row().getByText('"n":7199}').waitFor();
   await shows("A sample of the whole period.");
   assert.equal(await legend("Home"), "0");
-  assert.ok(Number(await legend("End")) > 7100);
+  assert.equal(await legend("End"), "7199");
   await publish(7200);
   await row('"n":7200}').waitFor();
   await looksRight("long history");
   await click("Next");
-  await until(async () => (await cells(row())).Payload.includes('"n":7150}'));
+  await row().getByText('"n":7150}').waitFor();
   await fill({ period: ["own"], until: "2020-01-01T00:00" }, history);
   await shows("The stream has no such message in this period.");
+  await page.reload();
+  await shows("The stream has no such message in this period.");
+  await fill({ from: "2021-01-01T00:00" }, history);
+  await shows("The period ends before it begins.");
   await inChinese(() => showsChinese("streams/streams/long", "订阅过滤器"));
   const reader = await connect(b, "reader");
   await reader.subscribeAsync(await page.getByLabel("Subscription", { exact: true }).inputValue());
@@ -78,4 +82,8 @@ await step("the page of a queue has its waiting jobs and the filter of workers, 
   const worker = await connect(b, "postman", { clean: false, properties: { sessionExpiryInterval: 60 } });
   await worker.subscribeAsync(await page.getByLabel("Subscription", { exact: true }).inputValue(), { qos: 1 });
   await until(() => worker.got[0] === "mail/a letter 2");
+  await send("DELETE", "queues/mail?yes=true");
+  await card("Waiting jobs").waitFor({ state: "detached" });
+  await send("POST", "queues", { name: "mail", filter: "mail/#" });
+  await card("Waiting jobs").getByText("No message waits here.").waitFor();
 });

@@ -127,7 +127,7 @@ await step("each link of a customer leads to its own data", async () => {
   await (await connect(b, "one", BOLT)).subscribeAsync(["bolt/#", "$share/bolt/jobs"]);
   for (const name of ["wall", "ops"]) {
     await become(name, "customer-1");
-    assert.deepEqual(await page.locator("aside nav a").allTextContents(), ["Usage", "Traces", "Clients", "Topics", "Streams and queues", "Authentication", "Authorization", "Bans", "Accounts"]);
+    assert.deepEqual(await page.locator("aside nav a").allTextContents(), ["Usage", "Traces", "Clients", "Devices", "Topics", "Streams and queues", "Schemas", "Authentication", "Authorization", "Bans", "Accounts"]);
     for (const at of ["settings", "tenants/bolt", "nodes"]) {
       await open(at);
       await heading("Usage").waitFor();

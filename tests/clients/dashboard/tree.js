@@ -76,7 +76,9 @@ await step("odd names and payloads stay text, and an expired message vanishes", 
     await payload(text);
     assert.equal(await page.locator("main img").count(), 0);
   }
-  await shows("the first 64 KiB of 879 KiB");
+  await shows("Only the first 64 KiB are shown.");
+  await click("Show all");
+  await page.getByText("Only the first").waitFor({ state: "detached" });
   await branch("brief").waitFor({ state: "detached" });
   await looksRight("odd");
 });

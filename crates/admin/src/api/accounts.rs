@@ -202,8 +202,8 @@ async fn add_user(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn update_user(admin: &Admin, request: Request) -> Result<Answer> {
     let (name, change) = (request.path_part("username"), request.body::<UserJson>()?.into_change(None));
-    if change.demotes() && !request.owns_node() {
-        admin.accounts.check_other_administrator(&name)?;
+    if !request.owns_node() {
+        admin.accounts.check_demotion(&name, &change)?;
     }
     write(admin, AccountKind::User, &name, change, Policy::Change).await
 }

@@ -14,6 +14,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/banned" [Tenants] list, "Lists the bans." -> Listing<Banned>;
     POST "/api/v4/banned" [Tenants] ban, "Bans a client id, user name, address, network or regular expression, and ends its sessions. Fields: as (clientid, username, peerhost, peerhost_net, clientid_re, username_re, certificate), who, until, by, reason." (Banned) -> Banned;
     DELETE "/api/v4/banned/{as}/{who}" [Tenants] unban, "Removes a ban." -> Done;
+    GET "/api/v4/banned/{as}/{who}/sessions" sessions, "Counts the sessions that this ban would end." -> u64;
 };
 
 /// `GET /banned`. Instants are seconds since 1970.
@@ -81,6 +82,13 @@ async fn ban(admin: &Admin, request: Request) -> Result<Answer> {
     (named.ban.at, named.ban.until) = (*ban.at.get_or_insert(named.ban.at), ban.until);
     bans::add(admin, &request.namespace, named, Policy::Replace, request.consent).await?;
     if request.needs_emqx4_format() { Answer::data(&ban) } else { Answer::ok() }
+}
+
+async fn sessions(admin: &Admin, request: Request) -> Result<Answer> {
+    let kind = parse_kind(&request.path_part("as"), &request)?;
+    let ban = NamedBan::new(&request.namespace, kind, &request.path_part("who"), String::new(), None);
+    ban.check()?;
+    Answer::data(&management::losses::sessions_of_ban(admin, kind, ban.who).await)
 }
 
 async fn unban(admin: &Admin, request: Request) -> Result<Answer> {

@@ -126,13 +126,14 @@ struct BriefClient {
     ip_address: String,
     subscriptions_cnt: u64,
     mqueue_len: u64,
+    inflight: u64,
     connected_at: String,
 }
 
 impl From<Client> for BriefClient {
     fn from(Client { clientid, username, connected, node, ip_address, counts, connected_at_ms, .. }: Client) -> Self {
-        let (ClientCounts { subscriptions_cnt, mqueue_len, .. }, connected_at) = (counts, local_time(connected_at_ms));
-        BriefClient { clientid, username, connected, node, ip_address, subscriptions_cnt, mqueue_len, connected_at }
+        let (ClientCounts { subscriptions_cnt, mqueue_len, inflight, .. }, connected_at) = (counts, local_time(connected_at_ms));
+        BriefClient { clientid, username, connected, node, ip_address, subscriptions_cnt, mqueue_len, inflight, connected_at }
     }
 }
 

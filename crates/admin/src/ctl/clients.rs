@@ -9,7 +9,7 @@ use super::term::{escape_control_characters, fill};
 pub(crate) const LIST: Command = Command { has_brief_items: true, ..command("clients list", "List all clients") }
     .list("nodes/self/clients")
     .cluster_path("clients")
-    .columns("clientid username connected node ip_address subscriptions_cnt mqueue_len connected_at")
+    .columns("clientid username connected node ip_address subscriptions_cnt mqueue_len inflight connected_at")
     .lines(client_line);
 
 pub(super) const COMMANDS: &[Command] = &[

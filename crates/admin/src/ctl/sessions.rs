@@ -44,7 +44,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command("sessions list", "List absent sessions")
         .options(OPTIONS)
         .get("clients?conn_state=disconnected")
-        .columns("clientid mqueue_len mqueue_bytes disconnected_at")
+        .columns("clientid mqueue_len inflight mqueue_bytes disconnected_at")
         .empty("No absent session matches.\n")
         .run(list),
     command("sessions end", "Count the absent sessions with these filters; with --yes, delete them")

@@ -187,7 +187,7 @@ pub async fn serve(socket: ControlSocket, router: Router, stop: impl Future<Outp
             Ok((stream, _)) if let Some(user) = allowed_user(&stream, socket.owner) => {
                 let (router, closed) = (router.clone(), closed.clone());
                 connections.spawn(async move {
-                    serve_connection(stream, router, closed, move |request| _ = request.extensions_mut().insert(user))
+                    serve_connection(stream, router, closed, move |it| _ = it.extensions_mut().insert(user.clone()))
                         .await;
                     drop(permit);
                 });

@@ -105,8 +105,8 @@ async fn update(admin: &Admin, request: Request) -> Result<Reply> {
     find(admin, &request, &name)?;
     let change =
         AccountChange { description: Some(description), role, tenant: tenant.map(Some), ..AccountChange::default() };
-    if change.demotes() && request.port.is_some() {
-        admin.accounts.check_other_administrator(&name)?;
+    if request.port.is_some() {
+        admin.accounts.check_demotion(&name, &change)?;
     }
     Reply::ok(&write(admin, &name, change, Policy::Change).await?)
 }

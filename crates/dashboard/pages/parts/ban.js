@@ -1,8 +1,9 @@
 /** The confirmation before a ban. */
 
-import { account, request } from "../api.js";
+import { account, request, scope, segment } from "../api.js";
+import { number } from "../format.js";
 import { t } from "../words.js";
-import { ask, note } from "./dialog.js";
+import { ask, askAgain, note } from "./dialog.js";
 import { choices } from "./filters.js";
 
 /** The warning before a ban, and the fields for how long and why. @returns {{ text: string, fields: import("./dialog.js").Field[] }} */
@@ -23,6 +24,23 @@ export function sendBan(who, { as, tenant, length, reason }) {
   return request("POST", "banned", { query: { _tenant: tenant }, body: { as, who, until, reason, by: account.value?.username } });
 }
 
+/** The number of the sessions that have a user name or a client id. @param {string} kind @param {string} name @param {string} [tenant] */
+export async function countSessions(kind, name, tenant) {
+  const path = kind === "username" ? `clients/username/${segment(name)}` : `clients/${segment(name)}`;
+  return (await request("GET", path, { query: { _limit: 1, _tenant: tenant } })).meta?.count ?? 0;
+}
+
+/** Returns false if a ban hits more than the one client that it names, and the operator objects. @param {string} who @param {Record<string, string>} values */
+async function confirmReach(who, { as, tenant }) {
+  const isName = as === "clientid" || as === "username";
+  if (!isName && (scope() || tenant)) return true;
+  const count = isName
+    ? await countSessions(as, who, tenant)
+    : (await request("GET", `banned/${as}/${segment(who)}/sessions`)).data;
+  const text = t("Sessions that this ban ends: {n}. Their clients are disconnected.", { n: number(count) });
+  return count <= Number(isName) || askAgain({ title: t("Ban {id}?", { id: who }), text, yes: t("Ban") });
+}
+
 /**
  * Asks for how long and why. `fields` ask for whom: `as` is `clientid`, `username` or `peerhost`, and `whoOf` returns the name.
  * @param {{ title: string, fields: import("./dialog.js").Field[], whoOf: (values: Record<string, string>) => string, reload: () => void }} props
@@ -37,6 +55,7 @@ export function askBan({ title, fields, whoOf, reload }) {
     isDanger: true,
     action: async (values) => {
       const who = whoOf(values);
+      if (!(await confirmReach(who, values))) throw new Error(t("Nothing has changed."));
       await sendBan(who, values);
       note(t("{who} is banned.", { who }));
       reload();

@@ -145,8 +145,9 @@ const isolated = (plot, series) =>
     value !== null && (all[at - 1] ?? all[at + 1] ?? null) === null ? [at] : [],
   );
 
-/** The time of day, with seconds on a short axis. Midnight is shown as its date. @param {number} at @param {number[]} ticks */
+/** The time of day, with seconds on a short axis, and only those on a very short one. Midnight is shown as its date. @param {number} at @param {number[]} ticks */
 function clock(at, ticks) {
+  if (ticks[1] - ticks[0] < 1) return new Date(Math.round(at)).toISOString().slice(16, 23);
   const text = new Date(at).toTimeString().slice(0, ticks[1] - ticks[0] < 60 ? 8 : 5);
   return text === "00:00" ? new Date(at).toLocaleDateString(locale(), { month: "short", day: "numeric" }) : text;
 }

@@ -34,18 +34,19 @@ export function closeDialogs() {
   current.set(null);
 }
 
-/** Shows the data that a request would delete. Returns true if the operator consents. @param {string[]} losses @returns {Promise<boolean>} */
-export const askConsent = (losses) =>
+/** Asks over the open dialog. Returns true if the operator agrees. @param {Prompt} asked @returns {Promise<boolean>} */
+export const askAgain = (asked) =>
   new Promise((answer) =>
-    question.set({
-      title: t("Delete waiting data?"),
-      text: html`<ul>${losses.map((loss) => html`<li>${loss}</li>`)}</ul><p>${t("This cannot be undone.")}</p>`,
-      yes: t("Delete and continue"),
-      isDanger: true,
-      action: async () => answer(true),
-      onClose: () => answer(false),
-    }),
+    question.set({ ...asked, isDanger: true, action: async () => answer(true), onClose: () => answer(false) }),
   );
+
+/** Shows the data that a request would delete. @param {string[]} losses */
+export const askConsent = (losses) =>
+  askAgain({
+    title: t("Delete waiting data?"),
+    text: html`<ul>${losses.map((loss) => html`<li>${loss}</li>`)}</ul><p>${t("This cannot be undone.")}</p>`,
+    yes: t("Delete and continue"),
+  });
 
 /** Shows a short text for some seconds. @param {string} text @param {{ isError?: boolean }} [options] */
 export function note(text, { isError = false } = {}) {
@@ -143,7 +144,9 @@ function Dialog({ asked, place, id }) {
       await asked.action?.(values, { signal: aborter.signal, onProgress: (done, all) => setProgress({ done, all }) });
       if (place.value === asked) close();
     } catch (error) {
-      setState({ isBusy: false, error: /** @type {Error} */ (error).message });
+      // The node begins an error with its own name for the field.
+      const labelOf = (/** @type {string} */ name) => asked.fields?.find((one) => one.name === name)?.label ?? name;
+      setState({ isBusy: false, error: /** @type {Error} */ (error).message.replace(/^[a-z]+_\w+(?=[: ])/, labelOf) });
     }
   };
   return html`

@@ -107,10 +107,10 @@ function show(message) {
   ask({ title: shortened(message.topic), text, yes: t("Done") });
 }
 
-/** Each fetch is in the audit log, so the list is not renewed by a timer. @param {{ path: string, title?: string, tenant?: string }} props */
-export function Messages({ path, title = t("Messages"), tenant }) {
+/** Each fetch is in the audit log, so the list is not renewed by a timer. @param {{ path: string, title?: string }} props */
+export function Messages({ path, title = t("Messages") }) {
   const [positions, setPositions] = useState(/** @type {string[]} */ ([]));
-  const query = { position: positions.at(-1), limit: ROWS, payload: "plain", truncate: PAYLOAD_BYTES, _tenant: tenant };
+  const query = { position: positions.at(-1), limit: ROWS, payload: "plain", truncate: PAYLOAD_BYTES };
   /** @type {import("../answer.js").Live<Listed>} */
   const found = useAnswer(path, query, { every: 0, isKept: true });
   const { data, meta, isOld } = found;

@@ -70,6 +70,7 @@ export function Schemas() {
       ],
       yes: t("Save"),
       action: async (values) => {
+        if (values.type === "protobuf" && !values.files) throw new Error(t("Choose the .proto file, and those that it imports."));
         await request("POST", "payload_schemas", { body: await bodyOf(values) });
         done(t("The schema is in effect."));
       },

@@ -5,15 +5,17 @@ import { may, request, scope, segment } from "../api.js";
 import { bytes, duration, number } from "../format.js";
 import { html } from "../html.js";
 import { numberColumn } from "../parts/columns.js";
+import { Copyable } from "../parts/copy.js";
 import { ask, note } from "../parts/dialog.js";
 import { topicText } from "../parts/names.js";
-import { Badge, Page, State, Tabs } from "../parts/page.js";
+import { Badge, Card, Page, State, Tabs } from "../parts/page.js";
 import { buttonColumn, Table } from "../parts/table.js";
 import { useTenants } from "../parts/tenant.js";
 import { href } from "../route.js";
 import { t } from "../words.js";
-import { QueuePage } from "./streams/declared-queue.js";
-import { StreamPage } from "./streams/history.js";
+import { Jobs } from "./streams/declared-queue.js";
+import { StreamHistory } from "./streams/history.js";
+import { visit } from "./tenants.js";
 
 /**
  * @typedef {{ name: string, tenant?: string, filter: string, is_full: boolean } & Record<string, any>} Declared
@@ -21,9 +23,9 @@ import { StreamPage } from "./streams/history.js";
  */
 
 /** @param {{ parts: string[] }} props */
-export function Streams({ parts: [tab, name, tenant] }) {
+export function Streams({ parts: [tab, name] }) {
   const kind = tab === "queues" ? "queues" : "streams";
-  if (name !== undefined) return html`<${kind === "queues" ? QueuePage : StreamPage} name=${name} tenant=${tenant} />`;
+  if (name !== undefined) return html`<${Declaration} key=${`${kind} ${name}`} kind=${kind} name=${name} />`;
   const tabs = [
     { name: "streams", title: t("Streams") },
     { name: "queues", title: t("Declared queues") },
@@ -32,6 +34,30 @@ export function Streams({ parts: [tab, name, tenant] }) {
     <${Page} title=${t("Streams and queues")}>
       <${Tabs} tabs=${tabs} current=${kind} href=${(/** @type {string} */ one) => href(["streams", one])} />
       <${Declarations} key=${kind} kind=${kind} />
+    <//>
+  `;
+}
+
+/** The page of one. It begins anew if that is deleted and created again. @param {{ kind: Kind, name: string }} props */
+function Declaration({ kind, name }) {
+  /** @type {import("../answer.js").Live<Declared>} */
+  const found = useAnswer(`${kind}/${segment(name)}`);
+  const one = found.isMissing ? undefined : found.data;
+  const advice =
+    kind === "streams"
+      ? t(
+          "A client gets all messages by this filter, and then the new ones. Instead of earliest it can name a time, such as -1h.",
+        )
+      : t("A worker subscribes to this filter with QoS 1 and a persistent session, and acknowledges each job when it is done.");
+  return html`
+    <${Page} title=${name}>
+      <p><a href=${href(["streams", kind])}>${t("Streams and queues")}</a></p>
+      <${State} of=${found} />
+      ${
+        one &&
+        html`<${Card} title=${t("Subscribe")}><p>${advice}</p><${Copyable} label=${t("Subscription")} value=${one.subscription} /><//>
+          <${kind === "streams" ? StreamHistory : Jobs} key=${one.created_at} name=${name} subscription=${one.subscription} />`
+      }
     <//>
   `;
 }
@@ -72,6 +98,9 @@ function bodyOf(kind, { tenant, ...values }) {
 
 /** The tenant of a request about this stream or queue. Inside a tenant it is implied. @param {Declared} one */
 const ownerOf = (one) => (scope() ? undefined : one.tenant);
+
+/** @param {Declared} one */
+const titleOf = (one) => (ownerOf(one) ? `${one.name} (${t("Tenant")} ${one.tenant})` : one.name);
 
 /** @param {Kind} kind @returns {import("../parts/table.js").Column<Declared>[]} */
 function stateColumns(kind) {
@@ -121,28 +150,35 @@ function Declarations({ kind }) {
     });
   const edit = (/** @type {Declared} */ one) =>
     ask({
-      title: one.name,
+      title: titleOf(one),
       fields: limitFields(kind, one),
       yes: t("Save"),
       action: (values) => send("PUT", one, bodyOf(kind, values)),
     });
   const remove = (/** @type {Declared} */ one) =>
     ask({
-      title: t("Delete {name}?", one),
+      title: t("Delete {name}?", { name: titleOf(one) }),
       text: t("Its messages are deleted on all nodes, and cannot be restored."),
       yes: t("Delete"),
       isDanger: true,
       action: () => send("DELETE", one),
     });
+  // Only inside its tenant do the names of its publishers lead to the right clients.
+  const enter = (/** @type {Event} */ event, /** @type {Declared} */ one) => {
+    const owner = ownerOf(one);
+    if (!owner) return;
+    event.preventDefault();
+    visit(owner, ["streams", kind, one.name]);
+  };
   const link = (/** @type {Declared} */ one) => html`
-    <a href=${href(["streams", kind, one.name, ...[ownerOf(one) ?? []].flat()])}>${one.name}</a>
+    <a href=${href(["streams", kind, one.name])} onClick=${(/** @type {Event} */ event) => enter(event, one)}>${one.name}</a>
     ${one.is_full && html` <${Badge} kind="bad">${t("refuses publishers")}<//>`}
   `;
   /** @type {import("../parts/table.js").Column<Declared>[]} */
   const columns = [
     { title: t("Name"), by: (one) => one.name, cell: link },
     ...tenants.columns,
-    { title: t("Topic filter"), cell: (one) => topicText(one.subscription ?? one.filter) },
+    { title: t("Topic filter"), cell: (one) => topicText(one.filter) },
     ...stateColumns(kind),
     ...buttonColumn(
       may("administrator"),

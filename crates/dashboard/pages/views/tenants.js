@@ -100,7 +100,7 @@ const Actions = ({ tenant, reload }) => html`
 `;
 
 /** Opens a page inside a tenant, or with an empty name outside of all. @param {string} name @param {string[]} parts */
-function visit(name, parts) {
+export function visit(name, parts) {
   visited.set(name);
   navigate(parts);
 }

@@ -217,4 +217,8 @@ export const access = {
   "You are still logged in.": "你仍处于登录状态。",
   "first: it overrides the other rules": "最前：优先于其他规则",
   "last: the other rules override it": "最后：其他规则优先",
+  "The password is lost, and its clients are disconnected. Their persistent sessions stay.":
+    "密码将丢失，其客户端会被断开。它们的持久会话会保留。",
+  "Clients now: {n}.": "当前客户端数：{n}。",
+  "Sessions that this ban ends: {n}. Their clients are disconnected.": "此封禁将结束 {n} 个会话，其客户端会被断开。",
 };

@@ -38,8 +38,6 @@ export const clients = {
     "已连接的客户端不受影响，下次登录时需要使用新密码。",
   "{name} has a new password.": "{name} 的密码已修改。",
   "Remove {name}?": "移除 {name}？",
-  "The password is lost. Connected clients stay connected. Later ones count as clients without a password.":
-    "密码将被删除。已连接的客户端不受影响，之后连接的客户端按没有密码处理。",
   "{name} is removed.": "{name} 已移除。",
   Added: "添加时间",
   "Clients with one of these user names need its password.": "使用这些用户名的客户端需要提供对应的密码。",

@@ -911,8 +911,8 @@ export const descriptions = {
   "Lists the sources of authentication and ACL of all running nodes in their order, with state, answers and latency.":
     "按顺序列出所有运行中节点的认证和 ACL 数据源，及其状态、结果和延迟。",
   "Returns the meaning of each metric, by its name.": "按名称返回每个指标的含义。",
-  "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, disconnected_at, mqueue_len, mqueue_bytes, mqueue_dropped). _sort names a field to sort by, and _order is asc or desc.":
-    "列出集群的客户端。过滤：clientid、username、conn_state、ip_address、proto_name、proto_ver、clean_start、zone；模糊匹配（_like_clientid、_like_username）；范围（_gte_… 和 _lte_… 加 created_at、connected_at、disconnected_at、mqueue_len、mqueue_bytes、mqueue_dropped）。_sort 指定排序字段，_order 为 asc 或 desc。",
+  "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, disconnected_at, mqueue_len, mqueue_bytes, mqueue_dropped). _sort names a field to sort by, and _order is asc or desc. _brief=true leaves only the columns of `clients list`.":
+    "列出集群的客户端。过滤：clientid、username、conn_state、ip_address、proto_name、proto_ver、clean_start、zone；模糊匹配（_like_clientid、_like_username）；范围（_gte_… 和 _lte_… 加 created_at、connected_at、disconnected_at、mqueue_len、mqueue_bytes、mqueue_dropped）。_sort 指定排序字段，_order 为 asc 或 desc。_brief=true 只保留 `clients list` 的各列。",
   "Finds a client on any node.": "在所有节点上查找客户端。",
   "Lists the clients of one user name.": "列出某用户名的客户端。",
   "Lists the clients of one node, with the same filters.": "列出指定节点的客户端，过滤条件相同。",
@@ -1058,8 +1058,8 @@ export const descriptions = {
   "Lists the users of the dashboard.": "列出 Dashboard 用户。",
   "Changes a user of the dashboard. Fields: tags, role.": "修改 Dashboard 用户。字段：tags、role。",
   "Removes a user of the dashboard.": "删除 Dashboard 用户。",
-  "Changes the password of a user of the dashboard. Fields: old_pwd, new_pwd.":
-    "修改 Dashboard 用户的密码。字段：old_pwd、new_pwd。",
+  "Changes the password of a user of the dashboard. Fields: old_pwd, new_pwd. An administrator of the platform needs no old_pwd for another user.":
+    "修改 Dashboard 用户的密码。字段：old_pwd、new_pwd。平台管理员修改其他用户的密码时不需要 old_pwd。",
   "Lists the measured topics with their messages on all nodes: `messages.in`, `.out`, `.qos0.in` and so on, `.dropped`, each with `.count` and `.rate` (per second).":
     "列出被统计的主题在所有节点上的消息：`messages.in`、`.out`、`.qos0.in` 等及 `.dropped`，各有 `.count` 和 `.rate`（每秒）。",
   "Returns the messages of one measured topic.": "返回一个主题的消息统计。",
@@ -1668,8 +1668,8 @@ export const descriptions = {
   "Changes the given limits of a stream. If that deletes messages, it needs `yes=true`.":
     "修改消息流的指定限额。若因此删除消息，则需要 `yes=true`。",
   "Deletes a stream. With messages it needs `yes=true`.": "删除消息流。有消息时需要 `yes=true`。",
-  "Reads the messages of a filter. `from` and `until` are times such as `-2h` or `2027-01-31T12:00:00Z`, or positions.":
-    "读取某个过滤器的消息。`from` 和 `until` 是 `-2h` 或 `2027-01-31T12:00:00Z` 这样的时间，或位置。",
+  "Reads the messages of a filter. `from` and `until` are times such as `-2h` or `2027-01-31T12:00:00Z`, or positions. `order=newest` begins at the end. `step` takes a few of each so many microseconds.":
+    "读取某个过滤器的消息。`from` 和 `until` 是 `-2h` 或 `2027-01-31T12:00:00Z` 这样的时间，或位置。`order=newest` 从末尾开始。`step` 表示每隔这么多微秒只取几条。",
   "Lists the schemas of payloads, without the texts of their files.": "列出载荷的 Schema，不含其文件内容。",
   "Creates a schema. Fields: name, type, files, message, topic.": "创建 Schema。字段：name、type、files、message、topic。",
   "Returns a schema with its files.": "返回一个 Schema 及其文件。",
@@ -1681,4 +1681,11 @@ export const descriptions = {
     "检查清单，并使集群与之一致。字段：name、manifest、dry_run、prune、yes。",
   "Ends the ownership of a set. Its entries stay.": "结束一组文件的所有权，其条目保留。",
   "Returns the step of the manifest that this node applies.": "返回本节点正在应用的清单的当前步骤。",
+  "Lists one level of the topics in all streams. `prefix` is their beginning, such as `plant/`.":
+    "列出所有消息流中某一层级的主题。`prefix` 是主题的开头，例如 `plant/`。",
+  "Returns a payload in Base64 as JSON, if its topic has a schema or is one of Sparkplug.":
+    "若主题有 Schema 或属于 Sparkplug，则把 Base64 编码的消息内容以 JSON 返回。",
+  "Lists the clients that the nodes have refused last, with the causes, the latest first.":
+    "列出各节点最近拒绝的客户端及原因，最新的在前。",
+  "Counts the sessions that this ban would end.": "统计此封禁将结束的会话数。",
 };

@@ -86,7 +86,7 @@ export const monitoring = {
   "First steps": "快速开始",
   Hide: "隐藏",
   "None has come yet.": "还没有收到消息。",
-  "Only devices with a password get in.": "只有持有密码的设备才能连接。",
+  "Devices on other hosts need a password.": "其他主机上的设备需要密码。",
   "Refused client": "被拒绝的客户端",
   "See its first message": "查看第一条消息",
 };

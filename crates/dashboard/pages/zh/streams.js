@@ -61,4 +61,6 @@ export const streams = {
     "没有此名称的消息流，或起点、过滤器有误。消息流的页面会显示其过滤器。",
   "The worker of a declared queue needs QoS 1, and a session without a clean start.":
     "声明队列的工作者需要 QoS 1，且不能使用清除会话。",
+  "The period ends before it begins.": "结束时间早于开始时间。",
+  "Enter one of these as the message type: {types}": "请填写以下消息类型之一：{types}",
 };

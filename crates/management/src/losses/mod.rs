@@ -52,6 +52,11 @@ pub async fn of_bans(admin: &Admin, bans: &[(Kind, String)]) -> (Losses, bool) {
     (Losses::of_sessions(tally.messages), silent.is_empty() && absent_holders(node).await.is_empty())
 }
 
+/// Returns the number of the sessions that a ban would end, on the nodes that answer.
+pub async fn sessions_of_ban(admin: &Admin, kind: Kind, who: String) -> u64 {
+    count_everywhere(admin, COUNT_LIMIT, CountBanned(vec![(kind.as_str().to_owned(), who)])).await.0.sessions
+}
+
 /// Returns the stopped members, unless the Raft log has their sessions.
 pub async fn absent_holders(node: &Node) -> Vec<String> {
     if node.has_raft_log() { Vec::new() } else { node.cluster_status().await.stopped_nodes }

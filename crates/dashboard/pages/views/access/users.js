@@ -2,7 +2,9 @@
 
 import { useAnswer } from "../../answer.js";
 import { account, may, request, scope, segment } from "../../api.js";
+import { number } from "../../format.js";
 import { html } from "../../html.js";
+import { countSessions } from "../../parts/ban.js";
 import { timeColumn } from "../../parts/columns.js";
 import { ask, note } from "../../parts/dialog.js";
 import { Filters } from "../../parts/filters.js";
@@ -50,7 +52,7 @@ function changesOf(kind, group, tenants, reload) {
   const superuser = { name: "superuser", label: t("Superuser: the ACL does not apply"), type: "checkbox" };
   /** @type {Field} */
   const platform = { name: "platform", label: t("Platform client: reaches the topics of all tenants"), type: "checkbox" };
-  const loss = t("The password is lost. Connected clients stay connected. Later ones count as clients without a password.");
+  const loss = t("The password is lost, and its clients are disconnected. Their persistent sessions stay.");
   const add = () =>
     ask({
       title: kind === "username" ? t("Add a user") : t("Add a client id"),
@@ -92,10 +94,10 @@ function changesOf(kind, group, tenants, reload) {
         done(t("{name} is changed.", { name }));
       },
     });
-  const remove = (/** @type {string} */ name) =>
+  const remove = async (/** @type {string} */ name) =>
     ask({
       title: t("Remove {name}?", { name }),
-      text: loss,
+      text: `${loss} ${t("Clients now: {n}.", { n: number(await countSessions(kind, name).catch(() => null)) })}`,
       yes: t("Remove"),
       isDanger: true,
       action: async () => {

@@ -82,7 +82,7 @@ function Steps() {
       <ol class="steps first">
         <li ...${step(0)}>
           ${t("Add a user")}
-          <p>${username ? t("{name} can log in now.", { name: username }) : t("Only devices with a password get in.")}</p>
+          <p>${username ? t("{name} can log in now.", { name: username }) : t("Devices on other hosts need a password.")}</p>
           <button class=${username ? "" : "main"} onClick=${addUser}>${t("Add a user")}</button>
         </li>
         <li ...${step(1)}>

@@ -1,16 +1,14 @@
-/** A declared queue: how workers subscribe, its dead letters and its waiting jobs. */
+/** The dead letters and the waiting jobs of a declared queue. */
 
 import { useAnswer } from "../../answer.js";
 import { may, request, segment } from "../../api.js";
 import { number } from "../../format.js";
 import { html } from "../../html.js";
 import { numberColumn, timeColumn } from "../../parts/columns.js";
-import { Copyable } from "../../parts/copy.js";
 import { ask, note } from "../../parts/dialog.js";
 import { topicText } from "../../parts/names.js";
-import { Card, Page, State } from "../../parts/page.js";
+import { Card, State } from "../../parts/page.js";
 import { buttonColumn, CursorPager, ROWS, Table } from "../../parts/table.js";
-import { href } from "../../route.js";
 import { useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 import { Messages } from "../queue.js";
@@ -18,30 +16,19 @@ import { asSample, PAYLOAD_BYTES, payloadColumn } from "./messages.js";
 
 /** @typedef {import("./messages.js").Stored & { id: string, failed_at: number, cause: string, deliveries: number }} Letter */
 
-/** @param {{ name: string, tenant?: string }} props */
-export function QueuePage({ name, tenant }) {
-  const { data } = useAnswer(`queues/${segment(name)}`, { _tenant: tenant }, { every: 0 });
-  const jobs = data && `shared/${segment(data.subscription)}/mqueue_messages`;
-  return html`
-    <${Page} title=${name}>
-      <p><a href=${href(["streams", "queues"])}>${t("Streams and queues")}</a></p>
-      <${Card} title=${t("Subscribe")}>
-        <p>${t("A worker subscribes to this filter with QoS 1 and a persistent session, and acknowledges each job when it is done.")}</p>
-        <${Copyable} label=${t("Subscription")} value=${data?.subscription ?? ""} />
-      <//>
-      <${DeadLetters} name=${name} tenant=${tenant} />
-      <div class="state">${jobs && html`<${Messages} title=${t("Waiting jobs")} path=${jobs} tenant=${tenant} />`}</div>
-    <//>
-  `;
-}
+/** @param {{ name: string, subscription: string }} props */
+export const Jobs = ({ name, subscription }) => html`
+  <${DeadLetters} name=${name} />
+  <${Messages} title=${t("Waiting jobs")} path=${`shared/${segment(subscription)}/mqueue_messages`} />
+`;
 
-/** @param {{ name: string, tenant?: string }} props */
-function DeadLetters({ name, tenant }) {
+/** @param {{ name: string }} props */
+function DeadLetters({ name }) {
   const path = `queues/${segment(name)}/dead_letters`;
   // The id of the last letter of each earlier page.
   const [passed, setPassed] = useState(/** @type {string[]} */ ([]));
   /** @type {import("../../answer.js").Live<{ messages: any[], hasnext: boolean }>} */
-  const found = useAnswer(path, { _tenant: tenant, after: passed.at(-1), limit: ROWS, truncate: PAYLOAD_BYTES });
+  const found = useAnswer(path, { after: passed.at(-1), limit: ROWS, truncate: PAYLOAD_BYTES });
   const rows = /** @type {Letter[] | undefined} */ (found.data?.messages.map(asSample));
   /** @type {(resends: boolean, id?: string) => void} */
   const remove = (resends, id) =>
@@ -52,7 +39,7 @@ function DeadLetters({ name, tenant }) {
       isDanger: !resends,
       action: async () => {
         const { data } = await request(resends ? "POST" : "DELETE", resends ? `${path}/resend` : path, {
-          query: { id, _tenant: tenant },
+          query: { id },
         });
         note(resends ? t("Resent: {n}", { n: number(data.count) }) : t("Deleted: {n}", { n: number(data.count) }));
         setPassed([]);
@@ -68,7 +55,7 @@ function DeadLetters({ name, tenant }) {
     { title: t("Topic"), cell: (one) => topicText(one.topic) },
     { title: t("Cause"), cell: (one) => one.cause },
     numberColumn(t("Deliveries of a job"), (one) => one.deliveries),
-    payloadColumn(path, (one) => ({ after: rows?.[rows.indexOf(one) - 1]?.id ?? passed.at(-1), _tenant: tenant })),
+    payloadColumn(path, (one) => ({ after: rows?.[rows.indexOf(one) - 1]?.id ?? passed.at(-1) })),
     ...buttonColumn(may("operator"), (/** @type {Letter} */ one) => buttons(one.id, t("Resend"), t("Delete"))),
   ];
   return html`

@@ -4,11 +4,10 @@ import { useAnswer } from "../../answer.js";
 import { scope, segment } from "../../api.js";
 import { html } from "../../html.js";
 import { timeColumn } from "../../parts/columns.js";
-import { Copyable } from "../../parts/copy.js";
 import { Field } from "../../parts/field.js";
 import { choices } from "../../parts/filters.js";
 import { clientLink, topicText } from "../../parts/names.js";
-import { Card, Page, State } from "../../parts/page.js";
+import { Card, State } from "../../parts/page.js";
 import { CursorPager, ROWS, Table } from "../../parts/table.js";
 import { href, setQuery, useRoute } from "../../route.js";
 import { useState } from "../../vendor/preact.js";
@@ -19,13 +18,13 @@ import { usePoints } from "./points.js";
 
 /**
  * @typedef {import("./messages.js").Stored} Stored
- * @typedef {{ name: string, tenant?: string, filter?: string }} Source
+ * @typedef {{ name: string, filter?: string }} Source
  */
 
 /** @param {Source} props */
 function History(props) {
-  const [period, setPeriod] = useState("earliest");
-  const [own, setOwn] = useState({ from: "", until: "" });
+  const { period = "earliest", from = "", until = "" } = useRoute().query;
+  const own = { from, until };
   const periods = {
     earliest: t("everything"),
     "-5m": t("5 minutes"),
@@ -39,21 +38,25 @@ function History(props) {
   const range = period === "own" ? { from: utc(own.from), until: utc(own.until) } : { from: period };
   const bound = (/** @type {"from" | "until"} */ name, /** @type {string} */ label) =>
     html`<${Field} name=${name} label=${label} type="datetime-local" step="1" value=${own[name]}
-      onChange=${(/** @type {string} */ value) => setOwn({ ...own, [name]: value })} />`;
+      onChange=${(/** @type {string} */ value) => setQuery({ [name]: value })} />`;
   return html`
     <${Card} title=${t("History")} note=${props.name} wide>
       <div class="filters">
-        <${Field} name="period" label=${t("Period")} choices=${choices(periods)} value=${period} onChange=${setPeriod} />
+        <${Field} name="period" label=${t("Period")} choices=${choices(periods)} value=${period} onChange=${(/** @type {string} */ period) => setQuery({ period })} />
         ${period === "own" && [bound("from", t("From")), bound("until", t("Until"))]}
       </div>
-      <${Messages} key=${JSON.stringify([props, range])} ...${props} range=${range} />
+      ${
+        period === "own" && until && from > until
+          ? html`<p class="message warn" role="status">${t("The period ends before it begins.")}</p>`
+          : html`<${Messages} key=${JSON.stringify([props, range])} ...${props} range=${range} />`
+      }
     <//>
   `;
 }
 
 /** @param {Source & { range: { from?: string, until?: string } }} props */
-function Messages({ name, tenant, filter, range }) {
-  const [path, query] = [`streams/${segment(name)}/messages`, { filter, ...range, _tenant: tenant }];
+function Messages({ name, filter, range }) {
+  const [path, query] = [`streams/${segment(name)}/messages`, { filter, ...range }];
   const [passed, setPassed] = useState(/** @type {string[]} */ ([]));
   const until = passed.at(-1) ?? range.until;
   const wanted = { ...query, until, order: "newest", limit: ROWS, truncate: PAYLOAD_BYTES };
@@ -65,9 +68,9 @@ function Messages({ name, tenant, filter, range }) {
   /** @type {import("../../parts/table.js").Column<Stored>[]} */
   const columns = [
     timeColumn(t("Time"), (one) => one.at),
-    ...(isOneTopic ? [] : [{ title: t("Topic"), cell: (/** @type {Stored} */ one) => topicLink(name, tenant, one.topic) }]),
+    ...(isOneTopic ? [] : [{ title: t("Topic"), cell: (/** @type {Stored} */ one) => topicLink(name, one.topic) }]),
     { title: t("Publisher"), cell: (one) => clientLink(one.publisher) },
-    payloadColumn(path, (one) => ({ from: one.ts, _tenant: tenant })),
+    payloadColumn(path, (one) => ({ from: one.ts })),
   ];
   const empty = data?.hasnext
     ? t("Nothing so far. Next searches further back.")
@@ -93,32 +96,23 @@ function WholePlot({ path, query }) {
   `;
 }
 
-/** @param {string} name @param {string | undefined} tenant @param {string} topic */
-const topicLink = (name, tenant, topic) =>
-  html`<a href=${href(["streams", "streams", name, ...(tenant ? [tenant] : [])], { filter: topic })}>${topicText(topic)}</a>`;
+/** @param {string} name @param {string} topic */
+const topicLink = (name, topic) => html`<a href=${href(["streams", "streams", name], { filter: topic })}>${topicText(topic)}</a>`;
 
-/** @param {{ name: string, tenant?: string }} props */
-export function StreamPage({ name, tenant }) {
+/** @param {{ name: string }} props */
+export function StreamHistory({ name }) {
   const { filter } = useRoute().query;
-  const { data } = useAnswer(`streams/${segment(name)}`, { _tenant: tenant }, { every: 0 });
   const submit = (/** @type {any} */ event) => {
     event.preventDefault();
     setQuery({ filter: event.target.elements.filter.value.trim() });
   };
   return html`
-    <${Page} title=${name}>
-      <p><a href=${href(["streams"])}>${t("Streams and queues")}</a></p>
-      <${Card} title=${t("Subscribe")}>
-        <p>${t("A client gets all messages by this filter, and then the new ones. Instead of earliest it can name a time, such as -1h.")}</p>
-        <${Copyable} label=${t("Subscription")} value=${data?.subscription ?? ""} />
-      <//>
-      <form class="watch" onSubmit=${submit} key=${filter}>
-        <label for="history-filter">${t("Topic filter")}</label>
-        <input id="history-filter" name="filter" class="code" autocomplete="off" spellcheck=${false} defaultValue=${filter} placeholder="dev/4711/#" />
-        <button class="main">${t("Search")}</button>
-      </form>
-      <${History} name=${name} tenant=${tenant} filter=${filter} />
-    <//>
+    <form class="watch" onSubmit=${submit} key=${filter}>
+      <label for="history-filter">${t("Topic filter")}</label>
+      <input id="history-filter" name="filter" class="code" autocomplete="off" spellcheck=${false} defaultValue=${filter} placeholder="dev/4711/#" />
+      <button class="main">${t("Search")}</button>
+    </form>
+    <${History} name=${name} filter=${filter} />
   `;
 }
 

@@ -30,9 +30,12 @@ async function update(path, query, signal, known) {
   };
   const all = await read(known, known.step ? 2 * POINTS_MAX : POINTS_MAX);
   if (!all.hasMore && all.points.length <= 2 * POINTS_MAX) return all;
-  const [last] = (await get({ order: "newest", limit: 1, payload: "none" })).messages;
-  const length = (last?.ts ?? Date.now() * 1000) - all.points[0].at * 1000;
-  return read({ points: [], step: Math.max(1, Math.ceil(length / STEPS)) }, Infinity);
+  const [last] = (await get({ order: "newest", limit: 1 })).messages;
+  if (!last) return { points: [] };
+  const step = Math.max(1, Math.ceil((last.ts - all.points[0].at * 1000) / STEPS));
+  const sample = await read({ points: [], step }, Infinity);
+  const end = pointOf(asSample(last));
+  return { ...sample, points: sample.points.every((one) => one.at < end.at) ? [...sample.points, end] : sample.points };
 }
 
 /** A period without an end grows with new messages. @param {string} path @param {Query} query */

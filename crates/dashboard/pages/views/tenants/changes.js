@@ -48,10 +48,10 @@ export function changeTenant(tenant, reload) {
 }
 
 /** @param {Tenant} tenant @param {() => void} reload */
-export const suspendTenant = ({ name }, reload) =>
+export const suspendTenant = ({ name, usage }, reload) =>
   ask({
     title: t("Suspend {name}?", { name }),
-    text: t("Its clients are disconnected. They and its accounts cannot log in until you resume it. Its data stays."),
+    text: `${t("Its clients are disconnected. They and its accounts cannot log in until you resume it. Its data stays.")} ${t("Clients now: {n}.", { n: number(usage.connections) })}`,
     yes: t("Suspend"),
     isDanger: true,
     action: () => request("POST", `tenants/${segment(name)}/suspend`).then(reload),

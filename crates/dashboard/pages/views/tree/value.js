@@ -45,7 +45,7 @@ function payloadOf({ payload, size }) {
 export const preview = cached((sample) => {
   const all = decoded(sample);
   const text = payloadText(all.subarray(0, 4 * PREVIEW_CHARS), formOf(all) === "hex" ? "hex" : "text");
-  return text.slice(0, PREVIEW_CHARS).replace(/\s+/g, " ");
+  return text.slice(0, PREVIEW_CHARS).replace(/\s+/g, " ") + (text.length > PREVIEW_CHARS ? "…" : "");
 });
 
 /**

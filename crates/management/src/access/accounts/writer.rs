@@ -54,11 +54,6 @@ impl AccountChange {
         }
     }
 
-    /// True if an administrator of the platform is none after it.
-    pub fn demotes(&self) -> bool {
-        self.role.is_some_and(|role| role != Role::Administrator) || matches!(self.tenant, Some(Some(_)))
-    }
-
     pub fn password(&self) -> Option<&str> {
         let AccountSecret::Password(password) = self.secret.as_ref()? else { return None };
         Some(password)
@@ -140,10 +135,16 @@ impl Accounts {
         Ok(account)
     }
 
+    /// Refuses a change of a user after which the platform has no administrator.
+    pub fn check_demotion(&self, name: &str, change: &AccountChange) -> Result<()> {
+        let changed = self.admit(AccountKind::User, name, change.clone());
+        if changed.is_ok_and(|it| !is_platform_administrator(&it)) { self.check_other_administrator(name) } else { Ok(()) }
+    }
+
     /// Refuses to take the rights of the platform's only administrator.
     pub fn check_other_administrator(&self, name: &str) -> Result<()> {
         let mut all = self.list(AccountKind::User);
-        all.retain(|(_, it)| it.role == Role::Administrator && it.tenant.is_none());
+        all.retain(|(_, it)| is_platform_administrator(it));
         match &all[..] {
             [(only, _)] if only == name => {
                 Err(Refusal::bad_parameter(format!("{name} is the only administrator. Add another one first")))
@@ -192,6 +193,10 @@ impl Accounts {
         }
         Ok(())
     }
+}
+
+fn is_platform_administrator(account: &Account) -> bool {
+    account.role == Role::Administrator && account.tenant.is_none()
 }
 
 pub(super) async fn hash_password(secret: String) -> Result<String> {
