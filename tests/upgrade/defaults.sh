@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Test: a node of 0.6 with anonymous devices, ACL rules and a sink with a self-signed certificate gets the program and the files of this release: by the changelog with no refusal, and without it with no loss.
+# Test: a node of 0.6 with anonymous devices, ACL rules and a sink with a self-signed certificate gets the program and the files of this release: by the upgrade page with no refusal, and without it with no loss.
 # Takes: 40 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
@@ -42,10 +42,10 @@ upgrade() {
 	start "$1"
 }
 
-echo "-- by the changelog"
+echo "-- by the upgrade page"
 install s1
-steps=$(awk '/^## 0\.6/ {exit} /^```$/ {on = 0} on; /^```sh$/ {on = 1}' CHANGELOG.md)
-[[ $steps == *allow_anonymous* ]] || fail "the changelog has no steps"
+steps=$(awk '/^```$/ {on = 0} on; /^```sh$/ {on = 1}' docs/guide/upgrade-0.6.md)
+[[ $steps == *allow_anonymous* ]] || fail "docs/guide/upgrade-0.6.md has no steps"
 on s1 bash -ec "PATH=\$PWD/bin:\$PATH; $steps"
 upgrade s1
 prints $'open\nclose' device s1 sub -i pump-7 -c -t orders/pump-7 -C 2 -W 30
