@@ -115,7 +115,6 @@ fuzz: ## each fuzz target until it has used SECONDS=n of a processor; ONLY="rule
 	@tools/fuzz.sh $(or $(SECONDS),60) $(ONLY)
 
 docs: ## writes the generated reference pages
-	@tools/adr.py write
 	@tools/speed_plot.py write
 	@tools/docs.sh
 

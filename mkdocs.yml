@@ -52,6 +52,7 @@ nav:
       - guide/kubernetes.md
       - guide/production.md
       - guide/upgrade.md
+      - guide/upgrade-0.6.md
       - guide/upgrade-without-loss.md
   - Migration:
       - guide/migration.md
@@ -157,17 +158,14 @@ nav:
           - reference/details/emqx5.md
           - reference/details/failures.md
           - reference/details/gateways.md
-          - reference/details/hook-servers.md
           - reference/details/install.md
           - reference/details/limits.md
-          - reference/details/lwm2m-commands.md
           - reference/details/lwm2m.md
           - reference/details/mqtt-sn.md
           - reference/details/mqtt.md
           - reference/details/operations.md
           - reference/details/rules.md
           - reference/details/sessions.md
-          - reference/details/single-sign-on.md
           - reference/details/sinks.md
           - reference/details/stomp.md
           - reference/details/tenants.md

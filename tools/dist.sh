@@ -21,7 +21,7 @@ mkdir -p "$out"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 "$INSTALLATION/bin/emqx" init "$work/emqx" >/dev/null
-cp LICENSE deploy/NOTICES.txt CHANGELOG.md "$work/emqx/"
+cp LICENSE deploy/NOTICES.txt CHANGELOG.md docs/guide/upgrade-0.6.md "$work/emqx/"
 # A development build is large, and only tests unpack it.
 level=6
 [[ $built != *development* ]] || level=1

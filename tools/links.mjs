@@ -1,4 +1,5 @@
-// Refuses relative links in the tracked Markdown files whose file or heading does not exist. Prints FILE:LINE and each dead link.
+// Refuses relative links in the tracked Markdown files whose file or heading does not exist, and such citations of decisions in the code.
+// Prints FILE:LINE and each dead link.
 //
 // Usage: node tools/links.mjs
 import assert from "node:assert/strict";
@@ -55,6 +56,16 @@ for (const [file, page] of pages) {
     const reason = fault(file, target);
     if (!reason) continue;
     console.log(`${file}:${line}: ${target}: ${reason}`);
+    process.exitCode = 1;
+  }
+}
+
+// Comments cite a decision by its path below docs/dev.
+for (const file of files.filter((name) => /\.(rs|sh|toml)$/.test(name))) {
+  for (const [target] of readFileSync(file, "utf8").matchAll(/\bdecisions\/[a-z]+\.md(#[\w-]+)?/g)) {
+    const reason = fault("docs/dev/README.md", target);
+    if (!reason) continue;
+    console.log(`${file}: ${target}: ${reason}`);
     process.exitCode = 1;
   }
 }

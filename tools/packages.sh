@@ -108,6 +108,7 @@ rpm() {
 }
 
 gzip -9nc CHANGELOG.md >"$doc/CHANGELOG.md.gz"
+gzip -9nc docs/guide/upgrade-0.6.md >"$doc/upgrade-0.6.md.gz"
 gzip -9nc deploy/NOTICES.txt >"$doc/NOTICES.txt.gz"
 page emqx
 page emqx_ctl

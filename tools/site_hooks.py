@@ -44,7 +44,7 @@ def site_path(source: Path) -> str:
 
 def folder_navigation(folder: Path) -> list[object]:
     pages = sorted(folder.glob("*.md"), key=lambda page: (page.name != "README.md", page.name))
-    sections = {"Decisions" if child.name == "adr" else child.name.capitalize(): folder_navigation(child)
+    sections = {child.name.capitalize(): folder_navigation(child)
                 for child in sorted(folder.iterdir()) if child.is_dir()}
     return [*map(site_path, pages), *({title: entries} for title, entries in sections.items() if entries)]
 

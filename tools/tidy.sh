@@ -79,7 +79,7 @@ while IFS= read -r line; do fault "names a gateway: $line"; done < <(
 		{ code = tolower($0); sub(/\/\/.*/, "", code) }
 		code ~ /lwm2m|stomp|coap|mqtt.?sn|(^|[^a-z0-9])sn([^a-z0-9]|$)/ { print FILENAME ":" FNR }' {} +)
 
-# The MQTT files of a shard do not know how a session is kept (ADR 0075). Privacy hides most of these words from them, but not the
+# The MQTT files of a shard do not know how a session is kept (decisions/structure.md#the-shard-does-not-know-how-a-session-is-kept). Privacy hides most of these words from them, but not the
 # inputs of the driver.
 broker=crates/broker/src
 words='[Oo]utbox|session_log|is_(connection_)?replicated|is_stored|is_kept_here|has_raft_log|awaited_changes|\w*[Dd]urability|\w*Transit'
@@ -164,7 +164,6 @@ tools/comments.sh || fault "comments open with a question word instead of their 
 node tools/cycles.mjs || fault "circles of imports or calls differ from their limits (listed above)"
 tools/planted.sh --check || fault "the planted faults do not fit the sources (see above)"
 tools/speed_plot.py check || fault "the plot of the README differs from docs/performance.md: make docs"
-tools/adr.py check || fault "the decision records do not agree (listed above)"
 node tools/links.mjs || fault "links lead nowhere (listed above)"
 
 for f in $(git ls-files '*.sh' .ci/run); do bash -n "$f" || fault "$f does not parse"; done

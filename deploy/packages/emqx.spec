@@ -70,7 +70,7 @@ if [ $1 = 1 ]; then
 fi
 
 %triggerun -- emqx < 1:0.7
-echo 'Stricter defaults can refuse clients now. "Check before you upgrade" in /usr/share/doc/emqx/CHANGELOG.md.gz has a step for each.'
+echo 'Stricter defaults can refuse clients now. /usr/share/doc/emqx/upgrade-0.6.md.gz has a step for each.'
 
 %posttrans
 if [ -d /usr/lib/emqx/releases ]; then

@@ -22,7 +22,7 @@ int main(int count, char **words) {
 }
 END
 ln -s emqx "$INSTALLATION/bin/emqx_ctl"
-ln -s "$PWD"/{.git,deploy,release,LICENSE} "$dir/tree/"
+ln -s "$PWD"/{.git,deploy,docs,release,LICENSE} "$dir/tree/"
 cp CHANGELOG.md "$dir/tree/"
 cp tools/{dist,lib,packages,sign}.sh "$dir/tree/tools/"
 cd "$dir/tree"

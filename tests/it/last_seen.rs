@@ -1,4 +1,4 @@
-//! The records of devices (ADR 0196).
+//! The records of devices (decisions/rules.md#last-seen-devices-and-replays).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The pages of lists that are too long to be sorted (ADR 0197).
+//! The pages of lists that are too long to be sorted (decisions/management.md#pages-of-long-lists).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! A rule over the history of a stream, and the origin of the messages of a site (ADR 0196).
+//! A rule over the history of a stream, and the origin of the messages of a site (decisions/rules.md#last-seen-devices-and-replays).
 
 use std::collections::BTreeSet;
 

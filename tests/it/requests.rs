@@ -1,4 +1,4 @@
-//! `POST /api/v4/mqtt/request` and `flockmq request` (ADR 0195).
+//! `POST /api/v4/mqtt/request` and `flockmq request` (decisions/speed.md#requests-to-devices).
 
 use std::thread::scope;
 

@@ -1,4 +1,5 @@
-//! The ACL with the shipped files: it does what its rules say, and a stricter default destroys nothing (ADR 0163, 0164).
+//! The ACL with the shipped files: it does what its rules say, and a stricter default destroys nothing (decisions/access.md#the-acl-at-delivery,
+//! decisions/access.md#a-stricter-default-destroys-nothing).
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Revoked keys, signing requests, and old passwords beside new ones (ADR 0195).
+//! Revoked keys, signing requests, and old passwords beside new ones (decisions/speed.md#client-certificates-and-revocation).
 
 use std::io::{Read, Write};
 use std::path::Path;

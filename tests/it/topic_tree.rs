@@ -1,4 +1,4 @@
-//! The topic tree: levels of retained topics, the deletion of a branch, and watches of live traffic (ADR 0138).
+//! The topic tree: levels of retained topics, the deletion of a branch, and watches of live traffic (decisions/management.md#the-topic-tree).
 
 use std::net::TcpStream;
 use std::time::Duration;

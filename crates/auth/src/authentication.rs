@@ -56,7 +56,8 @@ impl Sources {
         self.lists.read().ban_of(Some(client.client_id), client.username, client.peer.ip(), now_secs).is_some()
     }
 
-    /// Returns whether a client takes the id of a site without its login. A message names only the id of its publisher (ADR 0196).
+    /// Returns whether a client takes the id of a site without its login. A message names only the id of its publisher
+    /// (decisions/rules.md#last-seen-devices-and-replays).
     pub fn poses_as_site(&self, client: &model::info::ClientIdentity<'_>, grant: Option<&Grant>) -> bool {
         let id = mqtt::tenant::device_name(client.client_id);
         let is_own_name =

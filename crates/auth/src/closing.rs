@@ -1,4 +1,4 @@
-//! `acl_nomatch = auto`: topics without a rule are open until an allowing rule or an ACL source exists (ADR 0163).
+//! `acl_nomatch = auto`: topics without a rule are open until an allowing rule or an ACL source exists (decisions/access.md#the-acl-at-delivery).
 
 use config::Zone;
 use model::access::rules::Rule;

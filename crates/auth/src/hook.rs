@@ -1,4 +1,4 @@
-//! The hook through which a feature takes part in authentication and ACL decisions (ADR 0040). Unlike a back end, a hook
+//! The hook through which a feature takes part in authentication and ACL decisions (decisions/rules.md#hook-servers). Unlike a back end, a hook
 //! receives the result so far, may return a provisional result, and runs its own requests.
 
 use std::sync::Arc;

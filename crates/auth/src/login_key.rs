@@ -1,4 +1,4 @@
-//! The secret of `node.login_key_file`, and the password digests that it keys (ADR 0124).
+//! The secret of `node.login_key_file`, and the password digests that it keys (decisions/access.md#password-hashes-and-keyed-digests).
 
 use std::borrow::Cow;
 use std::fs::File;

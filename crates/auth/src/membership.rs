@@ -1,4 +1,4 @@
-//! The place of a built-in user among the tenants (ADR 0133).
+//! The place of a built-in user among the tenants (decisions/tenants.md#a-tenant-is-a-prefix).
 
 use std::sync::Arc;
 

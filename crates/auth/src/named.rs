@@ -1,4 +1,4 @@
-//! Named sources of authentication and ACL (ADR 0081). They use the adapters, limits and hashes of the plugins, but have
+//! Named sources of authentication and ACL (decisions/access.md#named-sources-and-dialects). They use the adapters, limits and hashes of the plugins, but have
 //! `${…}` placeholders, read columns by name, and each serve one purpose.
 
 pub mod masking;

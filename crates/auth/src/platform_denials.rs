@@ -1,4 +1,4 @@
-//! The denials of the platform, which neither a rule nor a superuser of a tenant can lift (ADR 0163).
+//! The denials of the platform, which neither a rule nor a superuser of a tenant can lift (decisions/access.md#the-acl-at-delivery).
 
 use model::access::{AclSubject, Denials, Operation, QoS, Verdict};
 

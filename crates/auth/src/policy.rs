@@ -1,4 +1,4 @@
-//! The answers of the real checks about a client that nobody knows, for the security report (ADR 0100).
+//! The answers of the real checks about a client that nobody knows, for the security report (decisions/access.md#the-security-report).
 //!
 //! No back end is asked, and no counter changes.
 

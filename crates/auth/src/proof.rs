@@ -1,4 +1,5 @@
-//! Tells which names of a client its login has proved (ADR 0163). A source proves only the names that it looks at.
+//! Tells which names of a client its login has proved (decisions/access.md#client-attributes-and-placeholders). A source proves only the names that
+//! it looks at.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Finds the user of a SCRAM exchange: in the listener's sources of the type `scram`, or else in the default group (ADR 0127).
+//! Finds the user of a SCRAM exchange: in the listener's sources of the type `scram`, or else in the default group
+//! (decisions/access.md#named-sources-and-dialects).
 
 use config::Zone;
 

@@ -1,4 +1,4 @@
-//! The active authentication and ACL sources. Any change of a plugin replaces them as a whole (ADR 0029).
+//! The active authentication and ACL sources. Any change of a plugin replaces them as a whole (decisions/management.md#changes-in-two-phases).
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Decides the tenant of a client that has passed its authentication (ADR 0133).
+//! Decides the tenant of a client that has passed its authentication (decisions/tenants.md#a-tenant-is-a-prefix).
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Once};

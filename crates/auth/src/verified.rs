@@ -1,4 +1,5 @@
-//! The passwords that have matched a slow hash, as keyed digests (ADR 0124). Without them a mass reconnect would take minutes.
+//! The passwords that have matched a slow hash, as keyed digests (decisions/access.md#password-hashes-and-keyed-digests). Without them a mass
+//! reconnect would take minutes.
 //!
 //! Each node caches the digests of its own logins. With a login key, it also hands them to the cluster.
 

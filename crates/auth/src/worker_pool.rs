@@ -1,4 +1,4 @@
-//! Threads that compare passwords with slow hashes (ADR 0124).
+//! Threads that compare passwords with slow hashes (decisions/access.md#password-hashes-and-keyed-digests).
 //!
 //! A password that is known to be wrong passes the same queue, but takes no time there. Each refusal is then held back. So its
 //! time does not tell whether a hash was computed, and a flood of wrong passwords leaves the threads to the right ones.

@@ -46,7 +46,7 @@ pub enum Completion {
     Later,
 }
 
-/// The event for which the acknowledgement of a retained message waits (ADR 0169).
+/// The event for which the acknowledgement of a retained message waits (decisions/sessions.md#receipts-for-retained-messages-and-access-changes).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetainedWait {
     /// The write, after which the message survives the end of the process.
@@ -116,7 +116,7 @@ pub trait NodeEffects {
     /// The node's current level of memory pressure.
     fn pressure(&self) -> Pressure;
 
-    /// The level for one connection. It is higher if its tenant has to stop storing more (ADR 0148).
+    /// The level for one connection. It is higher if its tenant has to stop storing more (decisions/tenants.md#a-shortage-falls-on-one-tenant).
     fn pressure_for(&self, _conn: ConnId) -> Pressure {
         self.pressure()
     }

@@ -1,4 +1,4 @@
-//! The types that features see: events, their selection, and requests to review or rewrite a message (ADR 0037).
+//! The types that features see: events, their selection, and requests to review or rewrite a message (decisions/structure.md#events-and-the-handle).
 
 pub(crate) mod event;
 pub(crate) mod profile;

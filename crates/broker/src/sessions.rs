@@ -1,5 +1,5 @@
 //! The ways to keep a session: in memory, or on a quorum of disks (`quorum`). Sessions in memory move between nodes by `handoff`
-//! (ADR 0075).
+//! (decisions/structure.md#the-shard-does-not-know-how-a-session-is-kept).
 //!
 //! Each of these two engines has a view, [`Quorum`] and [`Handoff`], with the steps that need only its own state and the clients.
 //!

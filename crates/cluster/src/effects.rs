@@ -57,7 +57,8 @@ pub trait Records {
     fn scan(&self, after: Option<&[u8]>, visit: &mut VisitRecords<'_>);
     /// Removes a tombstone permanently.
     fn purge(&mut self, key: &[u8]);
-    /// True if the tombstone of this key does not expire, so that its value stays deleted however long a node was away (ADR 0162).
+    /// True if the tombstone of this key does not expire, so that its value stays deleted however long a node was away
+    /// (decisions/cluster.md#deletions-by-operators-last).
     fn has_lasting_tombstone(&self, _key: &[u8]) -> bool {
         false
     }

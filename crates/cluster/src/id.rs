@@ -95,7 +95,8 @@ impl ClusterRank {
 }
 
 impl ClusterId {
-    /// The beginning of the UUID, which a cluster shares with those that are restored from its backups (ADR 0194).
+    /// The beginning of the UUID, which a cluster shares with those that are restored from its backups
+    /// (decisions/replication.md#a-backup-follows-the-journals).
     pub fn lineage(self) -> u64 {
         self.id.prefix_u64()
     }

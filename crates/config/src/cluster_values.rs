@@ -1,5 +1,5 @@
 //! The settings that operators have set for the whole cluster, and the file in which a node keeps them for its next start
-//! (ADR 0047).
+//! (decisions/management.md#settings-of-the-cluster).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The place where a configuration in another format replaces the files and variables of 4.x (ADR 0080).
+//! The place where a configuration in another format replaces the files and variables of 4.x (decisions/migration.md#the-hocon-reader).
 
 use std::any::Any;
 use std::collections::BTreeMap;

@@ -1,4 +1,5 @@
-//! Ages, sizes and times as people type them, and as this program prints them. A text with two meanings is refused (ADR 0176).
+//! Ages, sizes and times as people type them, and as this program prints them. A text with two meanings is refused
+//! (decisions/streams.md#long-keys-and-typed-values).
 //!
 //! Each error is a sentence that quotes the text. The settings of EMQ X 4.4 have their own dialect, in [`crate::value`].
 

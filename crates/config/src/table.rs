@@ -194,7 +194,7 @@ pub enum Effect {
     Later(&'static str),
 }
 
-/// The time at which a running node uses a new value (ADR 0048).
+/// The time at which a running node uses a new value (decisions/management.md#changes-in-two-phases).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Applies {
     /// At once, also for connected clients and offline sessions.

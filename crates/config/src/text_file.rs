@@ -1,5 +1,5 @@
 //! Turns the files that people write or upload into text. They are UTF-8, unless a byte-order mark says UTF-16. Nothing is
-//! guessed (ADR 0190).
+//! guessed (decisions/management.md#no-encoding-is-guessed).
 
 use std::io::{self, BufRead, Write};
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! A circuit breaker: after the requests of several hosts got no answer, further requests fail immediately for a while.
 //!
-//! One host can neither open it nor keep it open, since its own requests may cause their failures (ADR 0104).
+//! One host can neither open it nor keep it open, since its own requests may cause their failures (decisions/access.md#circuit-breaker-and-fair-queue).
 
 use std::net::IpAddr;
 use std::time::Duration;

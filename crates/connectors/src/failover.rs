@@ -1,4 +1,4 @@
-//! Failover between servers that have the same data, by hedged requests (ADR 0031).
+//! Failover between servers that have the same data, by hedged requests (decisions/access.md#failover-of-back-ends).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The classes of errors (ADR 0031).
+//! The classes of errors (decisions/access.md#failover-of-back-ends).
 
 /// The reason why a request has no useful answer, for the log file. The text contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]

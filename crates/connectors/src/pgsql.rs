@@ -1,6 +1,6 @@
 //! PostgreSQL. Queries are unnamed statements with text results, so they work through PgBouncer and with any column type.
 //!
-//! The crate `postgres-protocol` encodes the messages. ADR 0031 says why its client `tokio-postgres` is not used.
+//! The crate `postgres-protocol` encodes the messages. decisions/access.md#failover-of-back-ends says why its client `tokio-postgres` is not used.
 
 #[cfg(test)]
 mod fuzz;

@@ -1,4 +1,4 @@
-//! The view of a backup into the records of a journal (ADR 0194).
+//! The view of a backup into the records of a journal (decisions/replication.md#a-backup-follows-the-journals).
 
 use std::ops::RangeInclusive;
 

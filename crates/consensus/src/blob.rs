@@ -1,5 +1,5 @@
-//! Blobs: bytes that stay in the journal while the machine has only their address (ADR 0033). An address counts the bytes that this
-//! replica has ever written. It differs between replicas, and does not change when files are compacted.
+//! Blobs: bytes that stay in the journal while the machine has only their address (decisions/replication.md#queued-messages-stay-in-the-journal). An
+//! address counts the bytes that this replica has ever written. It differs between replicas, and does not change when files are compacted.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,4 +1,5 @@
-//! The checkpoints with which the subgroups of an ended log begin (ADR 0088). Each subgroup continues the journal of that log.
+//! The checkpoints with which the subgroups of an ended log begin (decisions/replication.md#the-division-and-its-journals). Each subgroup continues
+//! the journal of that log.
 
 use std::cmp::Reverse;
 

@@ -1,5 +1,5 @@
-//! The journal of a replica, in format 2 (ADR 0033): append-only records, and a separate checkpoint. A replica consists of
-//! the checkpoint, the blobs that it names, and the records after its address. `recovery.rs` reads them.
+//! The journal of a replica, in format 2 (decisions/replication.md#queued-messages-stay-in-the-journal): append-only records, and a separate
+//! checkpoint. A replica consists of the checkpoint, the blobs that it names, and the records after its address. `recovery.rs` reads them.
 
 use std::collections::VecDeque;
 

@@ -1,12 +1,12 @@
-//! A state machine that every node of a cluster has a replica of (ADR 0021). Some replicas vote, the others only learn. Consensus is
-//! that of the crate `raft`. This crate adds what that leaves open: who takes part, the journal, snapshots, and proposals that are
+//! A state machine that every node of a cluster has a replica of (decisions/replication.md#one-raft-log). Some replicas vote, the others only learn.
+//! Consensus is that of the crate `raft`. This crate adds what that leaves open: who takes part, the journal, snapshots, and proposals that are
 //! applied once and in order. It knows nothing of MQTT, and has no clock, sockets, threads or randomness of its own.
 //!
 //! [`Group`] is the main type. Its driver passes in frames, time and the members of the cluster, and carries out its
 //! [`Effect`]s.
 //!
-//! A log can end and be divided into *placed* groups (ADR 0087, 0088). Only some nodes have a replica of such a group, as
-//! [`Placement`] decides, and the others are its guests.
+//! A log can end and be divided into *placed* groups (decisions/replication.md#twelve-session-groups,
+//! decisions/replication.md#placement-of-replicas). Only some nodes have a replica of such a group, as [`Placement`] decides, and the others are its guests.
 #![forbid(unsafe_code)]
 
 mod archive;

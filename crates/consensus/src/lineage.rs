@@ -1,5 +1,5 @@
-//! The earlier generations of a Raft log. If one history replaces another, they tell which part of the loser to import (ADR
-//! 0034).
+//! The earlier generations of a Raft log. If one history replaces another, they tell which part of the loser to import
+//! (decisions/replication.md#a-replaced-history-is-imported).
 
 use std::cmp::Reverse;
 
@@ -60,7 +60,7 @@ impl UncommittedTail {
 }
 
 /// The extent to which clients have used a Raft history since its node began to run alone. When two histories merge, the
-/// more used history wins (ADR 0063).
+/// more used history wins (decisions/replication.md#one-of-two-nodes-goes-on-alone).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Usage {
     Unused,

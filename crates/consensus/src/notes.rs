@@ -1,4 +1,4 @@
-//! Metadata that a node keeps in its journal in addition to the Raft log (ADR 0024).
+//! Metadata that a node keeps in its journal in addition to the Raft log (decisions/replication.md#stops-and-damaged-or-copied-journals).
 
 use serde::{Deserialize, Serialize};
 
@@ -76,7 +76,8 @@ impl ReportedProgress {
         self.0.iter().find(|progress| progress.replica.node() == node)
     }
 
-    /// Notes that autoclean had removed the node of this id before the backup from which the journal was restored (ADR 0097).
+    /// Notes that autoclean had removed the node of this id before the backup from which the journal was restored
+    /// (decisions/replication.md#stops-and-damaged-or-copied-journals).
     pub fn write_off(&mut self, replica: ReplicaId) {
         if !self.is_written_off(replica.node()) {
             self.0.push(ReplicaProgress {

@@ -51,7 +51,7 @@ pub enum StopRisk {
     NoCopy,
 }
 
-/// The speed of the copies of a group (ADR 0108).
+/// The speed of the copies of a group (decisions/cluster.md#a-stop-takes-its-time).
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum CopyPace {
     /// [`crate::Setup::move_rate`] applies.

@@ -1,4 +1,4 @@
-//! The nodes on which the replicas and the leaders of the placed groups belong, as a pure function (ADR 0088).
+//! The nodes on which the replicas and the leaders of the placed groups belong, as a pure function (decisions/replication.md#placement-of-replicas).
 //!
 //! The result is the one assignment with the lowest cost. A step toward it makes it cheaper by at least as much as any other
 //! assignment. So the leaders of all groups work toward the same result, although each sees the others at another moment.

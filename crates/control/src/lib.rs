@@ -1,5 +1,5 @@
-//! The decisions about a whole node (ADR 0107). This crate joins the machines of `cluster`, `broker` and `consensus`. The program and
-//! the simulation both run it, and supply only sockets, disks, threads and time.
+//! The decisions about a whole node (decisions/structure.md#one-node-with-two-drivers). This crate joins the machines of `cluster`, `broker` and
+//! `consensus`. The program and the simulation both run it, and supply only sockets, disks, threads and time.
 //!
 //! A part that reacts to inputs is a machine with effects. A sequence of steps is a *procedure*: an `async fn` without a runtime,
 //! which waits only in the methods of its driver.

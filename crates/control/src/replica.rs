@@ -1,4 +1,5 @@
-//! The driving of a node's replicas of the sessions (ADR 0021, 0087). Journals and threads belong to the caller.
+//! The driving of a node's replicas of the sessions (decisions/replication.md#one-raft-log, decisions/replication.md#twelve-session-groups). Journals
+//! and threads belong to the caller.
 
 mod driver;
 mod imports;

@@ -349,7 +349,7 @@ impl<N: Node> Discoverer<N> {
         };
         let is_any_silent = replies.iter().any(|(_, reply)| matches!(reply, CandidateReply::Silent(_)));
         let joinable = unjoined.iter().find(|it| it.may_be_joined(here.rank, &self.handle.cluster_name, is_any_silent));
-        // The settings of another node must not cost this one its data (ADR 0147).
+        // The settings of another node must not cost this one its data (decisions/cluster.md#discovery-and-joins).
         let trusted =
             Vec::from_iter(found.iter().filter(|it| !here.has_data || names.contains(&it.name.to_string())).cloned());
         let decision = match (here.missed_by, decide_join(here.rank, false, &trusted), joinable) {

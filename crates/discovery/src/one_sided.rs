@@ -1,4 +1,4 @@
-//! Discovery in which only one of two nodes, the *finder*, learns the name of the other (ADR 0098). Pure: no I/O happens here.
+//! Discovery in which only one of two nodes, the *finder*, learns the name of the other (decisions/cluster.md#discovery-and-joins). Pure: no I/O happens here.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

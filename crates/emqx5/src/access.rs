@@ -1,4 +1,4 @@
-//! `authentication` and `authorization` of EMQX 5 as named sources (ADR 0081), and the way back.
+//! `authentication` and `authorization` of EMQX 5 as named sources (decisions/access.md#named-sources-and-dialects), and the way back.
 
 mod document;
 mod element;

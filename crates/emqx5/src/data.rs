@@ -1,4 +1,4 @@
-//! The data of EMQX 5: the database and the shared files in its data directory, and its backups (ADR 0084).
+//! The data of EMQX 5: the database and the shared files in its data directory, and its backups (decisions/migration.md#the-data-of-emqx-5).
 
 pub mod archive;
 mod database;

@@ -1,4 +1,4 @@
-//! Reads and writes the dialect of HOCON that EMQX 5 uses (ADR 0080).
+//! Reads and writes the dialect of HOCON that EMQX 5 uses (decisions/migration.md#the-hocon-reader).
 //!
 //! The dialect differs from the standard: a line end separates nothing, neighbouring texts are joined without a blank, words
 //! without quotes may contain `@`, and `"""~` removes indentation.

@@ -1,4 +1,5 @@
-//! Reads the configuration and the data of EMQX 5, and translates them into our settings and records (ADR 0079, 0080).
+//! Reads the configuration and the data of EMQX 5, and translates them into our settings and records
+//! (decisions/migration.md#emqx-5-is-translated-at-the-edge, decisions/migration.md#the-hocon-reader).
 //!
 //! `layers` merges the files and variables into a [`Tree`]. The translators take its keys through an [`Entry`] and fill a
 //! [`Translation`]. `configuration` runs them for `config::load`, and `changes` for a layer that an operator loads later.

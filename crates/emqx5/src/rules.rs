@@ -1,4 +1,4 @@
-//! Rules, connectors, actions, sources and bridges, as our rules, resources and shared actions (ADR 0085).
+//! Rules, connectors, actions, sources and bridges, as our rules, resources and shared actions (decisions/rules.md#declared-definitions-and-dialects).
 //!
 //! | EMQX 5 | ours |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Keeps the values of CoAP's `/ps` in a file of the node, so that they outlive a restart (ADR 0184).
+//! Keeps the values of CoAP's `/ps` in a file of the node, so that they outlive a restart (decisions/gateways.md#last-values-of-coap).
 
 use std::io::{self, ErrorKind};
 use std::net::UdpSocket;

@@ -1,4 +1,4 @@
-//! The gateways of a node: the sockets and threads that drive the machines of `protocols` (ADR 0055).
+//! The gateways of a node: the sockets and threads that drive the machines of `protocols` (decisions/gateways.md#gateways-are-clients-of-the-node).
 
 mod coap_values;
 mod object_files;

@@ -1,4 +1,4 @@
-//! Keeps the registrations of the LwM2M gateway in the records of the cluster (ADR 0071).
+//! Keeps the registrations of the LwM2M gateway in the records of the cluster (decisions/gateways.md#lwm2m-registrations).
 
 pub mod restorer;
 

@@ -1,4 +1,5 @@
-//! Keeps the topic ids of persistent MQTT-SN sessions in the records of the cluster, and removes those of ended sessions (ADR 0057).
+//! Keeps the topic ids of persistent MQTT-SN sessions in the records of the cluster, and removes those of ended sessions
+//! (decisions/gateways.md#topic-ids-of-mqtt-sn).
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;

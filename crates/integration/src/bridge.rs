@@ -1,4 +1,5 @@
-//! The plugin `emqx_bridge_mqtt` (ADR 0041). A bridge is a source and a sink on one link (ADR 0192).
+//! The plugin `emqx_bridge_mqtt` (decisions/rules.md#bridges-and-sources). A bridge is a source and a sink on one link
+//! (decisions/rules.md#bridges-and-sources).
 //!
 //! ```text
 //! out: any node → Forwarder on one shard → Queue → ConnectionOwner → MqttSink → Client → other broker
@@ -108,7 +109,7 @@ impl Bridges {
         self.has_changed.notify_one();
     }
 
-    /// Lets each bridge forward for the peers that lack it (ADR 0170). Returns false if no bridge has that task.
+    /// Lets each bridge forward for the peers that lack it (decisions/rules.md#at-least-once-by-default). Returns false if no bridge has that task.
     async fn cover_peers(&self) -> bool {
         let covering = |(name, bridge): (&String, &Bridge)| bridge.covers_peers().then(|| name.clone());
         let (names, node) = (Vec::from_iter(self.all.lock().await.iter().filter_map(covering)), &self.services.node);

@@ -82,7 +82,7 @@ pub struct ResultOrigin<'a> {
     pub message: Option<MessageRef<'a>>,
     /// The id of the record that is being encoded.
     pub record_id: RecordId,
-    /// For a message that may come again: the id from which those of its records are derived (ADR 0196).
+    /// For a message that may come again: the id from which those of its records are derived (decisions/rules.md#last-seen-devices-and-replays).
     pub seed: Option<RecordId>,
 }
 

@@ -1,4 +1,4 @@
-//! Answers the commands that tools for Mosquitto send to `$CONTROL/…` with an error (ADR 0101).
+//! Answers the commands that tools for Mosquitto send to `$CONTROL/…` with an error (decisions/migration.md#imported-access-holds-for-the-whole-node).
 //!
 //! A command may hold a password. So it reaches no subscriber, and the answer repeats only its name and its correlation data.
 

@@ -1,4 +1,5 @@
-//! The defaults of definitions. A definition has only the parameters that its user gave, and answers add the others (ADR 0171).
+//! The defaults of definitions. A definition has only the parameters that its user gave, and answers add the others
+//! (decisions/rules.md#strict-values-and-parameters).
 
 use crate::definition::{Action, Resource, Rule, SharedAction, for_each_action_mut};
 use crate::form::{Field, Params, STRICT};

@@ -61,7 +61,7 @@ pub struct Resource {
     pub annotations: Annotations,
 }
 
-/// An action that exists on its own, and that several rules can name (ADR 0085). See [`crate::sharing`].
+/// An action that exists on its own, and that several rules can name (decisions/rules.md#declared-definitions-and-dialects). See [`crate::sharing`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SharedAction {

@@ -1,5 +1,5 @@
 //! Delivery of records to other systems. Each queue has one task that drives a `pipeline::Pipeline` on the thread `sinks`
-//! (ADR 0039).
+//! (decisions/rules.md#buffers-on-disk).
 //!
 //! ```text
 //! any thread: Queue::push → inbox → driver ─────────────────→ machine → Sink::send

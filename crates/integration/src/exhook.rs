@@ -1,5 +1,5 @@
-//! The plugin `emqx_exhook`: gRPC servers that receive events, and decide on authentication, authorization and messages (ADR
-//! 0040). This file loads and unloads the servers. All calls run on the thread `sinks`.
+//! The plugin `emqx_exhook`: gRPC servers that receive events, and decide on authentication, authorization and messages
+//! (decisions/rules.md#hook-servers). This file loads and unloads the servers. All calls run on the thread `sinks`.
 
 mod chain;
 mod health;

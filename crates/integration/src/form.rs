@@ -56,7 +56,7 @@ pub enum FieldKind {
 pub const DIALECT: Field = Field::new("dialect", FieldKind::Choice(&["classic", "extended"]), ["Dialect", "方言"],
     ["The dialect of the templates. A new action gets that of its rule.", "模板所用的方言。新动作沿用其规则的方言。"]).advanced();
 
-/// The field of an action that keeps made-up texts from its receiver (ADR 0171).
+/// The field of an action that keeps made-up texts from its receiver (decisions/rules.md#strict-values-and-parameters).
 #[rustfmt::skip]
 pub const STRICT: Field = Field::new("strict_values", FieldKind::Flag, ["Only real values", "仅写入真实值"],
     ["A missing value is `null` in JSON, and makes a dead letter in any other text. With false it is the text `undefined`, as in EMQ X.",

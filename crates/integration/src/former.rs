@@ -1,4 +1,4 @@
-//! Legacy parameters of EMQ X 4.0 to 4.4 and of EMQX Enterprise that no form declares (ADR 0068).
+//! Legacy parameters of EMQ X 4.0 to 4.4 and of EMQX Enterprise that no form declares (decisions/rules.md#strict-values-and-parameters).
 //!
 //! A stored rule keeps these parameters unchanged. They are read each time an action is compiled; invalid values are
 //! skipped.

@@ -1,4 +1,4 @@
-//! Data that leaves the broker: rules, web hooks, bridges and hook servers (ADR 0038).
+//! Data that leaves the broker: rules, web hooks, bridges and hook servers (decisions/rules.md#rules-run-on-the-shards).
 
 mod not_utf8;
 pub mod origin;

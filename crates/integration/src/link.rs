@@ -1,4 +1,4 @@
-//! A *link* is the connection to another MQTT broker through which a bridge or a source receives (ADR 0192).
+//! A *link* is the connection to another MQTT broker through which a bridge or a source receives (decisions/rules.md#bridges-and-sources).
 //!
 //! ```text
 //! other broker → Client → Receiver: drops echoes, marks → SourceChannel → acknowledgement

@@ -1,4 +1,4 @@
-//! The sources that are clients of another MQTT broker (ADR 0044).
+//! The sources that are clients of another MQTT broker (decisions/rules.md#cluster-links).
 
 mod cluster_link;
 mod fixed_id;

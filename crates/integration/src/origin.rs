@@ -1,4 +1,4 @@
-//! The publisher and the time of a message at its site, which a bridge carries to the centre (ADR 0196).
+//! The publisher and the time of a message at its site, which a bridge carries to the centre (decisions/rules.md#last-seen-devices-and-replays).
 //!
 //! They are the user property `flockmq-origin`, with the value `TIME ID PUBLISHER`. Any client can set such a property, so it counts only
 //! from the client ids of `mqtt.sites`.

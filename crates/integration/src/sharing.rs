@@ -1,4 +1,5 @@
-//! Definitions that refer to others: rules to shared actions, and sources to the connection of another resource (ADR 0085).
+//! Definitions that refer to others: rules to shared actions, and sources to the connection of another resource
+//! (decisions/rules.md#declared-definitions-and-dialects).
 //!
 //! The cluster stores only the reference. The engine and the API see the *expanded* definition, which has a copy of the values.
 

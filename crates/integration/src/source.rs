@@ -1,4 +1,4 @@
-//! A *source* is a resource that brings in messages from another system (ADR 0044). It has no actions, and runs on each node
+//! A *source* is a resource that brings in messages from another system (decisions/rules.md#cluster-links). It has no actions, and runs on each node
 //! for as long as the resource exists. Validating or testing the resource opens it, but does not run it.
 
 mod channel;

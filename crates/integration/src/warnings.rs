@@ -1,4 +1,5 @@
-//! Warnings about the parameters of actions and resources that are accepted, but do not have the effect that they suggest (ADR 0068).
+//! Warnings about the parameters of actions and resources that are accepted, but do not have the effect that they suggest
+//! (decisions/rules.md#strict-values-and-parameters).
 //!
 //! A warning names parameters and placeholders. It quotes no value, which may be a secret.
 

@@ -1,4 +1,4 @@
-//! Adds, changes, moves and removes named sources of authentication and ACL, as values of the cluster (ADR 0081).
+//! Adds, changes, moves and removes named sources of authentication and ACL, as values of the cluster (decisions/access.md#named-sources-and-dialects).
 //!
 //! A change sets only the keys that differ, so that the other lines of a source in a file still count.
 

@@ -1,4 +1,4 @@
-//! Whole backups of a running cluster (ADR 0194).
+//! Whole backups of a running cluster (decisions/replication.md#a-backup-follows-the-journals).
 //!
 //! | part | task |
 //! |---|---|

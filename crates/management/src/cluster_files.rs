@@ -1,4 +1,4 @@
-//! Keeps the shared files of this node's data directory equal to those of its cluster (ADR 0084).
+//! Keeps the shared files of this node's data directory equal to those of its cluster (decisions/migration.md#the-data-of-emqx-5).
 //!
 //! `cluster.hocon` may have the authentication, so a node admits no clients before it has loaded the files that it got.
 

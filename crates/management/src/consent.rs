@@ -1,4 +1,5 @@
-//! The guard against losses: a change that would delete waiting data names the numbers, and needs consent (ADR 0174).
+//! The guard against losses: a change that would delete waiting data names the numbers, and needs consent
+//! (decisions/management.md#nothing-deletes-waiting-data-unasked).
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! The security report of this node, and the alarms and warnings from it (ADR 0100). The node stays ready with any of them.
+//! The security report of this node, and the alarms and warnings from it (decisions/access.md#the-security-report). The node stays ready with any of them.
 
 use std::sync::Arc;
 use std::time::Duration;

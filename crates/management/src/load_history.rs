@@ -1,4 +1,5 @@
-//! The load of this node and of all present and former members in the last 7 days (ADR 0049). Times are milliseconds since 1970.
+//! The load of this node and of all present and former members in the last 7 days
+//! (decisions/management.md#load-history-and-other-records-for-operators). Times are milliseconds since 1970.
 
 pub mod file;
 pub mod sampler;

@@ -1,4 +1,4 @@
-//! The translation between the names in a request or answer and the stored names (ADR 0135).
+//! The translation between the names in a request or answer and the stored names (decisions/tenants.md#requests-act-in-a-namespace).
 
 use std::borrow::Cow;
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The query parameter by which an account of the platform acts inside a tenant.
 pub const TENANT_PARAMETER: &str = "_tenant";
 
-/// The accounts that may use a route of either API, if they have its role (ADR 0135).
+/// The accounts that may use a route of either API, if they have its role (decisions/tenants.md#requests-act-in-a-namespace).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Audience {
     /// Only accounts without a tenant. This is the default.

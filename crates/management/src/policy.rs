@@ -1,4 +1,4 @@
-//! The treatment of an entry that exists, or is missing. Each way in chooses one for its writes (ADR 0173).
+//! The treatment of an entry that exists, or is missing. Each way in chooses one for its writes (decisions/management.md#one-writer-for-each-kind-of-entry).
 
 use crate::{Code, Refusal, Result};
 

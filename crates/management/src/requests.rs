@@ -1,4 +1,4 @@
-//! The requests to devices that wait for their answers on this node (ADR 0195).
+//! The requests to devices that wait for their answers on this node (decisions/speed.md#requests-to-devices).
 
 use std::collections::HashMap;
 use std::sync::Arc;

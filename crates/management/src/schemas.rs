@@ -1,4 +1,4 @@
-//! The schemas of payloads as the REST API, manifests and exports have them (ADR 0156).
+//! The schemas of payloads as the REST API, manifests and exports have them (decisions/rules.md#binary-payloads-and-schemas).
 
 pub mod draft;
 pub mod export;

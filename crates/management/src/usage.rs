@@ -1,4 +1,4 @@
-//! The usage of each tenant in the cluster, as this node knows it, and this node's share of the limits (ADR 0134).
+//! The usage of each tenant in the cluster, as this node knows it, and this node's share of the limits (decisions/tenants.md#usage-and-limits).
 //! `api/tenant_usage.rs` fetches the reports of the peers.
 
 pub mod census;

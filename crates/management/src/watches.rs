@@ -1,4 +1,4 @@
-//! The watches of live traffic on this node (ADR 0138). Each read renews the lease of its watch.
+//! The watches of live traffic on this node (decisions/management.md#the-topic-tree). Each read renews the lease of its watch.
 
 pub mod traffic;
 

@@ -1,4 +1,4 @@
-//! Chooses the sessions that a shortage ends first: those that clients with random ids have left behind (ADR 0168).
+//! Chooses the sessions that a shortage ends first: those that clients with random ids have left behind (decisions/memory.md#abandoned-sessions-end-first).
 
 use std::cmp::Reverse;
 use std::net::IpAddr;
@@ -56,7 +56,8 @@ impl<K> Candidate<K> {
     }
 }
 
-/// The size of all sessions when a resource came near its shortage. Only growth beyond it ends sessions, and no measurement (ADR 0096).
+/// The size of all sessions when a resource came near its shortage. Only growth beyond it ends sessions, and no measurement
+/// (decisions/memory.md#only-new-messages-displace-old-ones).
 #[derive(Clone, Copy, Default)]
 pub struct SizeCap(Option<u64>);
 

@@ -1,4 +1,4 @@
-//! An *assigned* subscription is one that an operator has made for a login. The ACL does not judge it (ADR 0130).
+//! An *assigned* subscription is one that an operator has made for a login. The ACL does not judge it (decisions/access.md#assigned-subscriptions).
 //!
 //! On disk and between nodes its *marker* stands beside it in the list of subscriptions. A marker has a `+` inside its first level,
 //! so no client can subscribe it, and it matches no topic.
@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 /// The start of a marker, with the number of its format. The login in hexadecimal digits, a `/` and the filter follow.
 const PREFIX: &str = "$assigned1+";
-/// The start of the other kind of marker, which has the position of a subscription in a stream (ADR 0155).
+/// The start of the other kind of marker, which has the position of a subscription in a stream (decisions/streams.md#a-stream-is-a-session-without-a-client).
 pub const CURSOR_PREFIX: &str = "$assigned1+@";
 const DIGITS: usize = 32;
 /// Maximum length of an assigned filter with its group and mountpoint, so that its marker fits the stored formats.

@@ -1,4 +1,4 @@
-//! The topics of the records of devices, to which only the nodes publish (ADR 0196).
+//! The topics of the records of devices, to which only the nodes publish (decisions/rules.md#last-seen-devices-and-replays).
 
 use mqtt::tenant;
 

@@ -28,7 +28,7 @@ impl Endpoint {
     }
 }
 
-/// A gateway that translates the protocol of its client into MQTT 5.0 (ADR 0055).
+/// A gateway that translates the protocol of its client into MQTT 5.0 (decisions/gateways.md#gateways-are-clients-of-the-node).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gateway {
     pub kind: Kind,

@@ -1,4 +1,4 @@
-//! Finds a page of a long list of clients, or those of one user or tenant, without reading all clients (ADR 0197).
+//! Finds a page of a long list of clients, or those of one user or tenant, without reading all clients (decisions/management.md#pages-of-long-lists).
 //!
 //! The hash of its id puts a client into a *bucket*. Each shard and replica counts its clients and their subscriptions by bucket. The sums over a
 //! node tell which buckets a page needs, and a small [`Tag`] for each slot tells which clients are in them.

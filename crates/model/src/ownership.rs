@@ -1,4 +1,5 @@
-//! The owner of a session, and the rule for a client that wants its client id (ADR 0069). `broker/sessions/ownership.rs` finds the owner.
+//! The owner of a session, and the rule for a client that wants its client id (decisions/access.md#session-owners). `broker/sessions/ownership.rs`
+//! finds the owner.
 
 use std::net::IpAddr;
 
@@ -28,7 +29,8 @@ pub struct OwnerIdentity<'a> {
     pub proof: LoginProof,
 }
 
-/// The most that the login of an MQTT client has proved (ADR 0158). The value is stored in the Raft log, so add new variants at the end.
+/// The most that the login of an MQTT client has proved (decisions/access.md#session-owners). The value is stored in the Raft log, so add new
+/// variants at the end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LoginProof {
     /// The session was stored without this fact, or its client is that of a gateway.

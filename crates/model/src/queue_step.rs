@@ -1,4 +1,4 @@
-//! The steps of a traced message in the queues of sessions and shared groups (ADR 0139).
+//! The steps of a traced message in the queues of sessions and shared groups (decisions/management.md#message-traces).
 
 use mqtt::MessageRef;
 

@@ -1,4 +1,4 @@
-//! A read-only view into a queue, for operators (ADR 0137). The queues keep no state for it.
+//! A read-only view into a queue, for operators (decisions/management.md#views-into-queues). The queues keep no state for it.
 
 use consensus::Blob;
 use mqtt::Message;

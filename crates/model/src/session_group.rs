@@ -1,4 +1,4 @@
-//! The Raft groups among which the replicated sessions are divided (ADR 0087).
+//! The Raft groups among which the replicated sessions are divided (decisions/replication.md#twelve-session-groups).
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! The values that shards and replicas exchange with their driver about the limits of tenants (ADR 0134).
+//! The values that shards and replicas exchange with their driver about the limits of tenants (decisions/tenants.md#usage-and-limits).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A limit for work that is spread over many calls, such as the product of two parts of a file (ADR 0129).
+//! A limit for work that is spread over many calls, such as the product of two parts of a file (decisions/migration.md#readers-bound-their-work).
 
 use std::cell::Cell;
 

@@ -1,4 +1,5 @@
-//! Converts an installation of Mosquitto 1.6 to 2.1 into settings and records of FlockMQ (ADR 0093). It reads files, and writes none.
+//! Converts an installation of Mosquitto 1.6 to 2.1 into settings and records of FlockMQ (decisions/migration.md#mosquitto-is-converted-once). It
+//! reads files, and writes none.
 #![cfg_attr(not(test), forbid(unsafe_code))]
 
 mod access;

@@ -1,4 +1,5 @@
-//! Turns the settings of the listeners' zones into those of the node (ADR 0101). A zone keeps only the values in which it differs.
+//! Turns the settings of the listeners' zones into those of the node (decisions/migration.md#imported-access-holds-for-the-whole-node). A zone keeps
+//! only the values in which it differs.
 //!
 //! So one change by the operator reaches all listeners, and a listener or gateway that is added later is protected too.
 

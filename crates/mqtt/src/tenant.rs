@@ -1,4 +1,4 @@
-//! Qualified names: the topics, filters and client ids of a tenant, as the cluster stores them (ADR 0133).
+//! Qualified names: the topics, filters and client ids of a tenant, as the cluster stores them (decisions/tenants.md#a-tenant-is-a-prefix).
 
 use std::borrow::Cow;
 

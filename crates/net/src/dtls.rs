@@ -1,4 +1,4 @@
-//! The server side of DTLS 1.2 (RFC 6347), without sockets (ADR 0056). OpenSSL performs handshakes and protects records.
+//! The server side of DTLS 1.2 (RFC 6347), without sockets (decisions/gateways.md#dtls). OpenSSL performs handshakes and protects records.
 //! This module has the cookies, the limits and the routing of datagrams to their associations.
 
 mod associations;

@@ -1,5 +1,5 @@
 //! A reference-counted buffer that is filled once, from front to back. A socket is read straight into it, and its pages are not
-//! touched before their bytes arrive (ADR 0050).
+//! touched before their bytes arrive (decisions/speed.md#large-payloads-are-read-in-place).
 
 #![allow(unsafe_code, reason = "no safe function reads into an `Arc` without clearing it first")]
 

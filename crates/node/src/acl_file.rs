@@ -1,5 +1,5 @@
-//! The ACL file that operators edit for the whole cluster (ADR 0082). Its text is a replicated record, whose rules replace those
-//! of the file. The file on disk stays as it is.
+//! The ACL file that operators edit for the whole cluster (decisions/access.md#client-attributes-and-placeholders). Its text is a replicated record,
+//! whose rules replace those of the file. The file on disk stays as it is.
 
 use std::fmt;
 use std::sync::Arc;

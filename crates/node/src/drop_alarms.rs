@@ -1,6 +1,6 @@
 //! Alarms and log lines about dropped and refused messages: one alarm for each reason, with the count and the most affected
 //! clients. So the number of alarms and log lines depends neither on the number of clients nor on the number of messages
-//! (ADR 0026).
+//! (decisions/cluster.md#one-list-of-problems).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

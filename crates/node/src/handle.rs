@@ -1,4 +1,4 @@
-//! The handle of a running node: the one way in which features reach it (ADR 0037).
+//! The handle of a running node: the one way in which features reach it (decisions/structure.md#events-and-the-handle).
 
 mod alarms;
 pub(crate) mod backup;

@@ -1,5 +1,5 @@
 //! The session logs in the store, which `local` wrote up to release 0.6 and an import still writes. A start moves their sessions into
-//! the Raft log, and deletes them (ADR 0186).
+//! the Raft log, and deletes them (decisions/replication.md#one-durable-engine).
 //!
 //! Each start of those releases wrote new logs, one for each shard. They count once a marker says that they are complete.
 

@@ -1,4 +1,4 @@
-//! The data that a node has taken over from another broker, and its way through a join (ADR 0084).
+//! The data that a node has taken over from another broker, and its way through a join (decisions/migration.md#the-data-of-emqx-5).
 //!
 //! All nodes of an old cluster take over nearly the same records, and then join each other. A join wipes the joining node, so
 //! the node keeps its records aside, and merges them into those of the cluster afterwards.

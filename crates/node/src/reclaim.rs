@@ -1,4 +1,4 @@
-//! Decides when the threads free the spare memory left by a load peak (ADR 0054). The memory limit is in
+//! Decides when the threads free the spare memory left by a load peak (decisions/memory.md#memory-returns-after-a-peak). The memory limit is in
 //! [`crate::pressure`].
 
 use std::sync::Arc;

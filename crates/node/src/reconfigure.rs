@@ -1,4 +1,5 @@
-//! Applies new settings to a running node in two steps (ADR 0048). The first may fail and changes nothing; the second cannot fail.
+//! Applies new settings to a running node in two steps (decisions/management.md#changes-in-two-phases). The first may fail and changes nothing; the
+//! second cannot fail.
 //!
 //! This file does not know individual features. They read [`Node::settings`], or run under [`Node::run_with_settings`].
 

@@ -1,4 +1,5 @@
-//! The replicated map with the users, ACL entries, bans and accounts of [`auth`], and with the records of features (ADR 0076).
+//! The replicated map with the users, ACL entries, bans and accounts of [`auth`], and with the records of features
+//! (decisions/structure.md#features-own-their-records).
 //!
 //! The key of a feature's record is its kind, the word `all` and its id, separated by NUL. Only the feature reads the value.
 

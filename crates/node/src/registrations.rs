@@ -1,5 +1,5 @@
-//! The replicated map of the registrations of devices, in memory and on disk (ADR 0071). Only the control thread writes it. The node
-//! interprets the header of a record, and the gateway interprets its body.
+//! The replicated map of the registrations of devices, in memory and on disk (decisions/gateways.md#lwm2m-registrations). Only the control thread
+//! writes it. The node interprets the header of a record, and the gateway interprets its body.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

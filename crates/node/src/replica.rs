@@ -1,5 +1,5 @@
-//! The node's replicas of the Raft-replicated sessions (ADR 0021, 0087), with their journals. Shard 0 drives the replicas
-//! (`shard/worker/replicating.rs`), and moves them to other threads for long processing steps and under load.
+//! The node's replicas of the Raft-replicated sessions (decisions/replication.md#one-raft-log, decisions/replication.md#twelve-session-groups), with
+//! their journals. Shard 0 drives the replicas (`shard/worker/replicating.rs`), and moves them to other threads for long processing steps and under load.
 
 pub mod backup;
 mod imports;

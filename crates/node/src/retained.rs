@@ -1,4 +1,5 @@
-//! The retained messages of the node: the broker's store in memory, with each write on disk as well (ADR 0053).
+//! The retained messages of the node: the broker's store in memory, with each write on disk as well
+//! (decisions/sessions.md#retained-messages-go-to-a-log-first).
 
 use std::path::Path;
 use std::sync::Arc;

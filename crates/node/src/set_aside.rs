@@ -1,5 +1,5 @@
-//! The files in which a node keeps its records and retained messages when it changes its cluster (ADR 0147). Each is a series of
-//! parts, which begin with their length in four bytes.
+//! The files in which a node keeps its records and retained messages when it changes its cluster (decisions/cluster.md#discovery-and-joins). Each is
+//! a series of parts, which begin with their length in four bytes.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};

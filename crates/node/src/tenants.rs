@@ -1,4 +1,4 @@
-//! The usage of tenants on this node, and the part of their limits that it may use (ADR 0134). A feature exchanges the usage
+//! The usage of tenants on this node, and the part of their limits that it may use (decisions/tenants.md#usage-and-limits). A feature exchanges the usage
 //! with the other nodes.
 
 mod deletions;

@@ -1,4 +1,5 @@
-//! When each device was last seen (ADR 0196). Its *record* is a retained message, which the shard of the client publishes.
+//! When each device was last seen (decisions/rules.md#last-seen-devices-and-replays). Its *record* is a retained message, which the shard of the
+//! client publishes.
 
 mod keeper;
 

@@ -1,4 +1,4 @@
-//! Message traces (ADR 0016). Each shard has a [`MessageTracer`] that turns the events of messages into steps. A thread collects
+//! Message traces (decisions/management.md#message-traces). Each shard has a [`MessageTracer`] that turns the events of messages into steps. A thread collects
 //! the steps, so that no shard waits.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -434,8 +434,8 @@ fn publisher_client_id<'a>(message: &MessageRef<'a>) -> Option<&'a str> {
     str::from_utf8(message.publisher_id()).ok().filter(|id| !id.is_empty()).map(truncate_text)
 }
 
-/// Returns the trace id of a message. It is the same on every node, because forwarding does not change the encoding (ADR
-/// 0003).
+/// Returns the trace id of a message. It is the same on every node, because forwarding does not change the encoding
+/// (decisions/speed.md#one-encoding-of-a-message).
 fn message_trace_id(message: &MessageRef<'_>) -> u128 {
     let mut hasher = SipHasher13::new();
     hasher.write(&message.created.0.to_be_bytes());

@@ -1,4 +1,4 @@
-//! Counts the messages below a topic filter on one shard, and keeps the latest ones until they are read (ADR 0138).
+//! Counts the messages below a topic filter on one shard, and keeps the latest ones until they are read (decisions/management.md#the-topic-tree).
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};

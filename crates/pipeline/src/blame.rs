@@ -1,4 +1,4 @@
-//! Decides whether a record that fails on its own is a bad record, or whether the receiver is at fault (ADR 0146).
+//! Decides whether a record that fails on its own is a bad record, or whether the receiver is at fault (decisions/rules.md#bad-records).
 //!
 //! A record is bad only if it goes on failing after the receiver has taken another one. No pattern of failures replaces that proof.
 

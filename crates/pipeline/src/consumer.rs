@@ -1,13 +1,13 @@
-//! The machine that sends the records of a buffer in the Raft log: `delivery = at_least_once` (ADR 0043, 0059). It runs on every node,
-//! and gets records while its node has the lease.
+//! The machine that sends the records of a buffer in the Raft log: `delivery = at_least_once` (decisions/rules.md#buffers-in-the-raft-log,
+//! decisions/structure.md#one-simulation). It runs on every node, and gets records while its node has the lease.
 //!
 //! ```text
 //! Raft log ─ poll → Consumer → Pipeline → sink
 //!     ↑─ report of finished records and dead letters ─┘
 //! ```
 //!
-//! In a divided cluster the buffer has a part with a lease in each session group (ADR 0087). A [`Feed`] reads each part, and all feeds
-//! fill one pipeline. So they share the sink's connections and the read window, and a batch may have records of several groups.
+//! In a divided cluster the buffer has a part with a lease in each session group (decisions/replication.md#twelve-session-groups). A [`Feed`] reads
+//! each part, and all feeds fill one pipeline. So they share the sink's connections and the read window, and a batch may have records of several groups.
 //!
 //! The caller executes the [`ConsumerEffect`]s in order, and calls [`Consumer::run_due_work`] after each input and at
 //! [`Consumer::wake_at`].

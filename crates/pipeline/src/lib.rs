@@ -1,4 +1,5 @@
-//! The state machine that buffers, batches and retries the records for a sink (ADR 0038, 0039, 0066, 0146).
+//! The state machine that buffers, batches and retries the records for a sink (decisions/rules.md#rules-run-on-the-shards,
+//! decisions/rules.md#buffers-on-disk, decisions/rules.md#bad-records).
 //!
 //! The caller pushes records, calls [`Pipeline::run_due_work`], sends the batches of the [`Effects`], and returns each batch
 //! with its outcomes.

@@ -1,4 +1,4 @@
-//! Enforces the size limit on the dead letters of a buffer in the Raft log (ADR 0067).
+//! Enforces the size limit on the dead letters of a buffer in the Raft log (decisions/rules.md#dead-letters).
 
 use broker::replica::{BufferAnswer, BufferRecordId, BufferStatus, DeadLetterQuery};
 

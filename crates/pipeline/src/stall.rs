@@ -1,4 +1,4 @@
-//! The failures since the last delivery, and the pace of the look-ahead scans among them (ADR 0146).
+//! The failures since the last delivery, and the pace of the look-ahead scans among them (decisions/rules.md#bad-records).
 
 use mqtt::Now;
 

@@ -1,4 +1,4 @@
-//! Holds records back until earlier records of their key in other buffers are finished (ADR 0065). The driver detects that.
+//! Holds records back until earlier records of their key in other buffers are finished (decisions/rules.md#order-of-events). The driver detects that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;

@@ -1,4 +1,4 @@
-//! Low-priority threads, whose work must not delay the messages of connected clients when CPU is scarce (ADR 0022).
+//! Low-priority threads, whose work must not delay the messages of connected clients when CPU is scarce (decisions/speed.md#fewer-wake-ups-and-system-calls).
 //!
 //! A low priority alone is not enough: the kernel runs such a thread for a whole scheduler tick, which is up to 10 ms. So
 //! the thread also yields the CPU between the steps of its work.

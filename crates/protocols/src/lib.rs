@@ -1,4 +1,5 @@
-//! MQTT-SN, STOMP, CoAP and LwM2M. Each has a codec, and a state machine that translates it into broker sessions (ADR 0055).
+//! MQTT-SN, STOMP, CoAP and LwM2M. Each has a codec, and a state machine that translates it into broker sessions
+//! (decisions/gateways.md#gateways-are-clients-of-the-node).
 //!
 //! This crate has no clock, sockets or threads; `gateways` drives it. Authentication, the ACL and routing stay in the broker.
 #![forbid(unsafe_code)]

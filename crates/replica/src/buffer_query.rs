@@ -1,4 +1,4 @@
-//! Queries that the consumer of a sink buffer sends to the replica of its node, and their answers (ADR 0043).
+//! Queries that the consumer of a sink buffer sends to the replica of its node, and their answers (decisions/rules.md#buffers-in-the-raft-log).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub enum BufferOperation {
     /// when the next poll replaces this poll, or after one second at the latest.
     Poll(Arc<Buffer>, BufferPoll),
     /// Lists the position and checksum of the first records, and reads some records from the given position. It needs no
-    /// lease (ADR 0065).
+    /// lease (decisions/rules.md#order-of-events).
     Survey(Arc<Buffer>, u64),
     /// Removes delivered records from the buffer, and adds dead letters with their creation times. This variant and the
     /// following variants are answered once the Raft log has applied them.
@@ -71,7 +71,7 @@ pub struct BufferPoll {
     pub room: u64,
     /// The buffer is full when its records have this many bytes.
     pub bytes_max: u64,
-    /// When the dead letters reach this many bytes, new records with the keys of dead letters are refused (ADR 0067).
+    /// When the dead letters reach this many bytes, new records with the keys of dead letters are refused (decisions/rules.md#dead-letters).
     pub letter_bytes_max: u64,
     /// The result of a health check of the sink; `None` if no check was needed.
     pub reaches_sink: Option<bool>,

@@ -1,4 +1,4 @@
-//! The sink buffers in the Raft log, as one node uses them: leases, reads and limits (ADR 0043).
+//! The sink buffers in the Raft log, as one node uses them: leases, reads and limits (decisions/rules.md#buffers-in-the-raft-log).
 
 mod leases;
 mod remote;

@@ -1,4 +1,4 @@
-//! One node's use of the backup copies of wills and delayed messages in the Raft log (ADR 0036).
+//! One node's use of the backup copies of wills and delayed messages in the Raft log (decisions/sessions.md#copies-of-wills-and-delayed-messages).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Streams and declared queues (ADR 0155). Each is a session without a client, whose `facts` have its declaration.
+//! Streams and declared queues (decisions/streams.md#a-stream-is-a-session-without-a-client). Each is a session without a client, whose `facts` have
+//! its declaration.
 //!
 //! A stream subscribes to its filter. Its queue has the blocks and indexes, and after them the *head*: the messages that are not sealed
 //! yet. A declared queue is an absent member of its shared group, and its own queue has the dead letters.

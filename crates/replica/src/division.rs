@@ -1,5 +1,5 @@
-//! The division of the undivided group into twelve subgroups (ADR 0087): its requests in the Raft log, and its replicated state.
-//! `replicas/dividing.rs` has the steps that each node takes.
+//! The division of the undivided group into twelve subgroups (decisions/replication.md#twelve-session-groups): its requests in the Raft log, and its
+//! replicated state. `replicas/dividing.rs` has the steps that each node takes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,6 @@
-//! Imports the sessions of one Raft history into another history: after a join, a split of two nodes, or a fork (ADR 0034).
-//! The sessions go first. The messages follow in the order of the journal, each once for all its queues.
-//! Each of the two histories may be an undivided group or a subgroup.
+//! Imports the sessions of one Raft history into another history: after a join, a split of two nodes, or a fork
+//! (decisions/replication.md#a-replaced-history-is-imported). The sessions go first. The messages follow in the order of the journal, each once for
+//! all its queues. Each of the two histories may be an undivided group or a subgroup.
 
 pub(crate) mod known;
 pub(crate) mod proposal;

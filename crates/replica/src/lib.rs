@@ -1,6 +1,6 @@
-//! Sessions on a quorum of disks (`docs/dev/replicated-sessions.md`), in one [`SessionGroup`] or in twelve (ADR 0087). Shards send [`RequestBatch`]es to
-//! the [`Replicas`] of their node, whose [`Replica`] of that group proposes them to its Raft log. Each replica applies the
-//! Raft log to its [`Sessions`], and tells the shards by [`Notices`] what concerns their clients.
+//! Sessions on a quorum of disks (`docs/dev/replicated-sessions.md`), in one [`SessionGroup`] or in twelve
+//! (decisions/replication.md#twelve-session-groups). Shards send [`RequestBatch`]es to the [`Replicas`] of their node, whose [`Replica`] of that
+//! group proposes them to its Raft log. Each replica applies the Raft log to its [`Sessions`], and tells the shards by [`Notices`] what concerns their clients.
 //!
 //! | part | task |
 //! |---|---|

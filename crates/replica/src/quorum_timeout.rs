@@ -1,4 +1,4 @@
-//! The time for which a request waits for a disk or for the Raft log: `mqtt.session_quorum_wait` (ADR 0063).
+//! The time for which a request waits for a disk or for the Raft log: `mqtt.session_quorum_wait` (decisions/replication.md#one-of-two-nodes-goes-on-alone).
 
 use std::time::Duration;
 

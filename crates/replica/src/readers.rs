@@ -1,4 +1,4 @@
-//! Gives absent sessions the rules for the messages that they may read (ADR 0094). Only a log entry may decide what is queued,
+//! Gives absent sessions the rules for the messages that they may read (decisions/access.md#the-acl-at-delivery). Only a log entry may decide what is queued,
 //! so the leader reads its own ACL, and proposes the result. `rezoning.rs` visits the sessions.
 
 use std::collections::BTreeMap;

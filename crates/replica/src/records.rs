@@ -1,4 +1,4 @@
-//! Records that observers make for sinks, before they are appended to the buffers in the Raft log (ADR 0043).
+//! Records that observers make for sinks, before they are appended to the buffers in the Raft log (decisions/rules.md#buffers-in-the-raft-log).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! Serves a node that has no replica of a session group (ADR 0089). This *guest* subscribes at one replica, its *upstream*,
+//! Serves a node that has no replica of a session group (decisions/replication.md#guests). This *guest* subscribes at one replica, its *upstream*,
 //! which sends it the notices and routes that a replica gives to its own shards.
 //!
 //! | file | task |

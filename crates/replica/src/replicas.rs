@@ -1,5 +1,5 @@
-//! All participants of one node: one in the undivided group, or one in each of the twelve subgroups (ADR 0087). A participant is
-//! a [`Replica`], which may be a guest. Drivers talk only to [`Replicas`].
+//! All participants of one node: one in the undivided group, or one in each of the twelve subgroups (decisions/replication.md#twelve-session-groups).
+//! A participant is a [`Replica`], which may be a guest. Drivers talk only to [`Replicas`].
 //!
 //! | file | task |
 //! |---|---|

@@ -2,7 +2,7 @@
 //!
 //! A node that continues alone cannot tell whether the other node is dead. If that node is alive, the client may release a
 //! packet identifier there and reuse it for a new message. So the identifier becomes *doubtful*: only a message with the DUP
-//! flag and the same fingerprint counts as a duplicate (ADR 0064).
+//! flag and the same fingerprint counts as a duplicate (decisions/replication.md#a-replaced-history-is-imported).
 
 use consensus::Blob;
 use mqtt::session::AcceptedPublish;

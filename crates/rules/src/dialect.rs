@@ -1,4 +1,4 @@
-//! The two dialects of statements and templates (ADR 0085).
+//! The two dialects of statements and templates (decisions/rules.md#declared-definitions-and-dialects).
 
 use crate::value::print::write_decimals;
 use crate::value::{Text, Value};

@@ -1,5 +1,5 @@
-//! Decodes and encodes binary payloads (ADR 0156). No value loses anything on its way into JSON or SQL: integers keep all their
-//! digits, bytes are Base64, and NaN and the infinities are texts.
+//! Decodes and encodes binary payloads (decisions/rules.md#binary-payloads-and-schemas). No value loses anything on its way into JSON or SQL:
+//! integers keep all their digits, bytes are Base64, and NaN and the infinities are texts.
 
 pub(crate) mod cbor;
 mod number;

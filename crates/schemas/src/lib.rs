@@ -1,5 +1,5 @@
-//! The schemas of payloads (ADR 0156). `compile` turns `.proto` files into [`Messages`], by which the crate `rules` decodes and
-//! encodes. A [`Registry`] finds a schema by its name, or by a topic.
+//! The schemas of payloads (decisions/rules.md#binary-payloads-and-schemas). `compile` turns `.proto` files into [`Messages`], by which the crate
+//! `rules` decodes and encodes. A [`Registry`] finds a schema by its name, or by a topic.
 //!
 //! The crate is pure: it reads no file, so an import finds only the uploaded files and the standard types.
 #![forbid(unsafe_code)]

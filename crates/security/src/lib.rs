@@ -1,4 +1,4 @@
-//! The effective access policy of each port of a node, and its weaknesses (ADR 0100).
+//! The effective access policy of each port of a node, and its weaknesses (decisions/access.md#the-security-report).
 //!
 //! `emqx_ctl security`, the dashboard, `check_conf`, the doctor, the alarms and the answers to changes all read [`examine`].
 #![forbid(unsafe_code)]

@@ -1,4 +1,4 @@
-//! Single sign-on by OpenID Connect: the code flow with PKCE, and the mapping of claims to a role and a tenant (ADR 0140).
+//! Single sign-on by OpenID Connect: the code flow with PKCE, and the mapping of claims to a role and a tenant (decisions/access.md#single-sign-on).
 //!
 //! The crate knows neither cookies nor sessions, and keeps nothing about a login between its two steps.
 #![forbid(unsafe_code)]

@@ -1,5 +1,6 @@
-//! An append-only log of the changes to one keyspace, for an owner that keeps all its records in memory (ADR 0053). An
-//! append is much cheaper than a write to the storage engine, because nothing is sorted or indexed.
+//! An append-only log of the changes to one keyspace, for an owner that keeps all its records in memory
+//! (decisions/sessions.md#retained-messages-go-to-a-log-first). An append is much cheaper than a write to the storage engine, because nothing is
+//! sorted or indexed.
 //!
 //! Format 1: the files `NUMBER-SALT.v1` consist of [records](crate::segments::record) whose number is the salt. A record has one
 //! or more changes: the lengths of the key (2 bytes) and of the value (4), both big endian, then the key and the value.

@@ -1,4 +1,4 @@
-//! Records whose key the engine cannot take: it panics at an empty key, and at one of more than 65,535 bytes (ADR 0176).
+//! Records whose key the engine cannot take: it panics at an empty key, and at one of more than 65,535 bytes (decisions/streams.md#long-keys-and-typed-values).
 //!
 //! They are in one space of their own, which earlier releases do not read. The key there is the name of the record's space and a
 //! digest of its key. The value is the length of the key, the key and the value.

@@ -1,7 +1,7 @@
 //! Repairs a damaged store, so that the engine can open it and no readable record is lost.
 //!
 //! Damaged parts of the journal are removed. If a table or a manifest is damaged, all readable records are copied to a
-//! new store, which replaces the old one (ADR 0009).
+//! new store, which replaces the old one (decisions/sessions.md#a-damaged-record-store-is-repaired-at-the-start).
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, ErrorKind, Write};

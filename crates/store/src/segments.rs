@@ -1,4 +1,5 @@
-//! The journal files of the Raft log (ADR 0033). Each byte has an address: its offset among all bytes ever written.
+//! The journal files of the Raft log (decisions/replication.md#queued-messages-stay-in-the-journal). Each byte has an address: its offset among all
+//! bytes ever written.
 //!
 //! | name | contents |
 //! |---|---|

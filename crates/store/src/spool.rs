@@ -1,4 +1,5 @@
-//! A queue of numbered records in a directory: the disk buffer of a sink (ADR 0039). Records are read in order, and finished in any order.
+//! A queue of numbered records in a directory: the disk buffer of a sink (decisions/rules.md#buffers-on-disk). Records are read in order, and
+//! finished in any order.
 //!
 //! | name | contents |
 //! |---|---|

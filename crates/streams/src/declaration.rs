@@ -65,7 +65,7 @@ pub struct QueueTerms {
     pub max_bytes: u64,
     /// True if workers with QoS 0, or without a replicated session, may take jobs.
     pub allows_clean: bool,
-    /// Release 0.6 has no place for it here. So it follows at the end of whatever has a declaration (ADR 0180).
+    /// Release 0.6 has no place for it here. So it follows at the end of whatever has a declaration (decisions/streams.md#declared-queues).
     #[serde(skip)]
     pub pacing: Pacing,
 }

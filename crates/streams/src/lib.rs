@@ -1,5 +1,5 @@
-//! Streams and declared queues (ADR 0155). Their messages are in the Raft log, which the crate `replica` applies. This crate has their
-//! formats, and the procedures around that log.
+//! Streams and declared queues (decisions/streams.md#a-stream-is-a-session-without-a-client). Their messages are in the Raft log, which the crate
+//! `replica` applies. This crate has their formats, and the procedures around that log.
 //!
 //! | part | task |
 //! |---|---|

@@ -279,7 +279,8 @@ pub enum Change<'a> {
     Letters { id: &'a str, letters: Vec<ItemId>, resends: bool },
 }
 
-/// The Raft log skips a [`Change::Declare`] or a [`Change::Delete`] unless this holds (ADR 0176). Machine version 5 ignores it.
+/// The Raft log skips a [`Change::Declare`] or a [`Change::Delete`] unless this holds (decisions/streams.md#declarations-and-their-conditions).
+/// Machine version 5 ignores it.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Condition {
     pub expects: Expected,

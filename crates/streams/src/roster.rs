@@ -1,4 +1,4 @@
-//! The workers that have room for a job, by queue and load (ADR 0180). Workers and queues are the slots of their sessions.
+//! The workers that have room for a job, by queue and load (decisions/streams.md#declared-queues). Workers and queues are the slots of their sessions.
 //!
 //! A change only marks its worker. The owner inserts the marked ones again before it chooses, so a choice depends on the state alone.
 

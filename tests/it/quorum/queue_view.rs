@@ -1,4 +1,4 @@
-//! Operators look into queues and save them, in each mode and from each node (ADR 0137).
+//! Operators look into queues and save them, in each mode and from each node (decisions/management.md#views-into-queues).
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;

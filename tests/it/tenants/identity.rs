@@ -1,4 +1,4 @@
-//! Nothing of a deleted tenant reaches a later one of its name, and what belongs to a tenant follows it (ADR 0148).
+//! Nothing of a deleted tenant reaches a later one of its name, and what belongs to a tenant follows it (decisions/tenants.md#a-shortage-falls-on-one-tenant).
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! The limits and the usage of tenants (ADR 0134).
+//! The limits and the usage of tenants (decisions/tenants.md#usage-and-limits).
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Tests of tenants (ADR 0133), and their shared set-up.
+//! Tests of tenants (decisions/tenants.md#a-tenant-is-a-prefix), and their shared set-up.
 
 mod back_ends;
 mod identity;

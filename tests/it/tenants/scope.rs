@@ -1,4 +1,4 @@
-//! The accounts of a tenant reach only its own data, in both APIs (ADR 0135).
+//! The accounts of a tenant reach only its own data, in both APIs (decisions/tenants.md#requests-act-in-a-namespace).
 
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,5 @@
-//! One tenant exhausts each shared budget in turn, while another one does random operations (ADR 0148). `SEED=7` gives other ones.
+//! One tenant exhausts each shared budget in turn, while another one does random operations (decisions/tenants.md#a-shortage-falls-on-one-tenant).
+//! `SEED=7` gives other ones.
 
 use std::time::Duration;
 

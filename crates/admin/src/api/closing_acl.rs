@@ -1,4 +1,4 @@
-//! Tells the operator whom a change cuts off, if only rules allow after it (ADR 0163).
+//! Tells the operator whom a change cuts off, if only rules allow after it (decisions/access.md#the-acl-at-delivery).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};

@@ -1,4 +1,5 @@
-//! Login sessions of the dashboard, valid on all nodes (ADR 0030). Nodes exchange the digest of a key, never the key.
+//! Login sessions of the dashboard, valid on all nodes (decisions/management.md#proxies-and-dashboard-sessions). Nodes exchange the digest of a key,
+//! never the key.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! The devices with the time at which they were last seen (ADR 0196).
+//! The devices with the time at which they were last seen (decisions/rules.md#last-seen-devices-and-replays).
 
 use std::collections::HashSet;
 

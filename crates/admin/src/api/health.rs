@@ -1,4 +1,4 @@
-//! Readiness of this node and the problems of the cluster, both from the table in `problems.rs` (ADR 0026).
+//! Readiness of this node and the problems of the cluster, both from the table in `problems.rs` (decisions/cluster.md#one-list-of-problems).
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! The endpoints of `flockmq apply` and `flockmq dump` (ADR 0154).
+//! The endpoints of `flockmq apply` and `flockmq dump` (decisions/management.md#apply).
 
 use std::io::Write;
 

@@ -1,4 +1,4 @@
-//! Runs a rule over the history of a stream (ADR 0196).
+//! Runs a rule over the history of a stream (decisions/rules.md#last-seen-devices-and-replays).
 
 use broker::streams::catalog::parse_start;
 use management::Admin;

@@ -1,4 +1,4 @@
-//! Publishes a request to a device, and returns its answer (ADR 0195).
+//! Publishes a request to a device, and returns its answer (decisions/speed.md#requests-to-devices).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The retained messages as a tree: its levels, and the deletion of a branch (ADR 0138).
+//! The retained messages as a tree: its levels, and the deletion of a branch (decisions/management.md#the-topic-tree).
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! The endpoints of the schemas of payloads (ADR 0156).
+//! The endpoints of the schemas of payloads (decisions/rules.md#binary-payloads-and-schemas).
 
 use ::schemas::Schema;
 use base64::Engine;

@@ -1,4 +1,4 @@
-//! The endpoints of streams and declared queues (ADR 0155).
+//! The endpoints of streams and declared queues (decisions/streams.md#a-stream-is-a-session-without-a-client).
 
 pub(crate) mod messages;
 

@@ -1,4 +1,4 @@
-//! The usage of tenants, and its exchange between the nodes (ADR 0134).
+//! The usage of tenants, and its exchange between the nodes (decisions/tenants.md#usage-and-limits).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The endpoints of tenants (ADR 0136).
+//! The endpoints of tenants (decisions/tenants.md#deleting-a-tenant).
 
 use auth::{Tenant, TenantLimits, TenantState};
 use management::tenants::changes::{self, TenantChange, TenantDeletion, check_not_deleting};

@@ -1,4 +1,4 @@
-//! Watches: samples of the live traffic below a topic filter, from all nodes (ADR 0138).
+//! Watches: samples of the live traffic below a topic filter, from all nodes (decisions/management.md#the-topic-tree).
 
 use std::time::Duration;
 

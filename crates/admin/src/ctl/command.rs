@@ -1,4 +1,4 @@
-//! A command as a row: its words, its request, and how the answer is printed (ADR 0175).
+//! A command as a row: its words, its request, and how the answer is printed (decisions/management.md#a-command-is-a-row).
 
 use hyper::Method;
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! The administration commands, under the names `emqx_ctl` and `flockmq` (ADR 0175).
+//! The administration commands, under the names `emqx_ctl` and `flockmq` (decisions/management.md#a-command-is-a-row).
 //!
 //! A command is a request to the node's REST API over the Unix socket in its data directory. So all that a command does is also
 //! possible over that API. Each topic has a file with its rows (`command.rs`). `parser.rs` finds the row of a command line,

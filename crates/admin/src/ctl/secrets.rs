@@ -1,4 +1,4 @@
-//! Finds a placeholder that a shell has left in the secret of a command, by the check of `apply` (ADR 0178).
+//! Finds a placeholder that a shell has left in the secret of a command, by the check of `apply` (decisions/management.md#apply).
 
 use management::manifest::secrets::{check, check_setting};
 

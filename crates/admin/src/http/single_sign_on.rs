@@ -1,4 +1,4 @@
-//! The two steps of a login by single sign-on (ADR 0140). The page calls both and moves the browser, so the node redirects nobody.
+//! The two steps of a login by single sign-on (decisions/access.md#single-sign-on). The page calls both and moves the browser, so the node redirects nobody.
 
 mod limits;
 

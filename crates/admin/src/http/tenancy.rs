@@ -1,4 +1,4 @@
-//! Decides inside which tenant a request acts, and whether it may use a route there (ADR 0135).
+//! Decides inside which tenant a request acts, and whether it may use a route there (decisions/tenants.md#requests-act-in-a-namespace).
 
 use axum::extract::Query;
 use axum::http::{StatusCode, Uri};

@@ -1,4 +1,4 @@
-//! Selects the clients of this node that a page of clients or subscriptions needs (ADR 0197).
+//! Selects the clients of this node that a page of clients or subscriptions needs (decisions/management.md#pages-of-long-lists).
 //!
 //! A node may have a million clients. So the shards first return only client ids, some at a time, and only near the page. The complete
 //! entries are made and sent for the requested page only. The control thread, which also serves the links to peers, does not sort.

@@ -1,4 +1,5 @@
-//! Both APIs wait for the majority after their handler has ended, so all steps of a change act on this node in any case (ADR 0169).
+//! Both APIs wait for the majority after their handler has ended, so all steps of a change act on this node in any case
+//! (decisions/sessions.md#receipts-for-retained-messages-and-access-changes).
 
 use axum::http::Method;
 use management::Result;

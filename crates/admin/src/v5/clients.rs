@@ -79,7 +79,7 @@ fn client_json(client: &Client, settings: &Settings) -> Map<String, Value> {
         "peersni": client.peersni,
         "subscriptions_max": unless_zero(counts.max_subscriptions),
         "awaiting_rel_max": unless_zero(counts.max_awaiting_rel),
-        // A client has no Erlang process. These are the nearest measures of its backlog, memory and work (ADR 0132).
+        // A client has no Erlang process. These are the nearest measures of its backlog, memory and work (decisions/migration.md#measured-fields-of-version-5).
         "mailbox_len": counts.mqueue_len,
         "heap_size": counts.mqueue_bytes.div_ceil(WORD_BYTES),
         "reductions": counts.recv_pkt + counts.send_pkt,

@@ -152,7 +152,7 @@ async fn monitor(admin: &Admin, request: Request) -> Result<Reply> {
             "received_msg_rate": rate("received"),
             "sent_msg_rate": rate("sent"),
             "dropped_msg_rate": rate("dropped"),
-            // The node has neither the durable storage of version 5 nor schemas, so these are exact (ADR 0132).
+            // The node has neither the durable storage of version 5 nor schemas, so these are exact (decisions/migration.md#measured-fields-of-version-5).
             "subscriptions_durable": 0,
             "disconnected_durable_sessions": 0,
             "persisted_rate": 0,

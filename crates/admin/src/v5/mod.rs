@@ -1,4 +1,5 @@
-//! The REST API and the commands of EMQX 5, as a translation to the functions that serve `/api/v4` (ADR 0079, 0086).
+//! The REST API and the commands of EMQX 5, as a translation to the functions that serve `/api/v4`
+//! (decisions/migration.md#emqx-5-is-translated-at-the-edge, decisions/migration.md#the-api-of-version-5).
 //!
 //! A route is a row in the table of its file, and a function. `routes.rs` lists these tables, and `commands.rs` those of
 //! the commands. The files from `error.rs` to `v4.rs` are their building blocks.

@@ -27,7 +27,7 @@ pub(super) fn is_operator(request: &Request) -> bool {
     request.is_api_key() && request.caller.name == OPERATOR_KEY
 }
 
-/// Adapts the objects of nodes if the caller is EMQX's operator (ADR 0126).
+/// Adapts the objects of nodes if the caller is EMQX's operator (decisions/cluster.md#retiring-members-and-replicants).
 pub(super) fn adapt_for_operator(mut nodes: Vec<Value>, request: &Request) -> Vec<Value> {
     if is_operator(request) {
         for node in nodes.iter_mut().filter(|node| node["node_status"] == "running") {

@@ -83,7 +83,8 @@ impl Reply {
         Reply::page_with_count(listing, page, None)
     }
 
-    /// Names a field in a header whose value the node does not know. The body keeps it for the readers that need it (ADR 0132).
+    /// Names a field in a header whose value the node does not know. The body keeps it for the readers that need it
+    /// (decisions/migration.md#measured-fields-of-version-5).
     pub fn with_placeholder(self, field: &'static str) -> Reply {
         Reply { placeholder: Some(field), ..self }
     }

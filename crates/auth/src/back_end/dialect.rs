@@ -1,5 +1,5 @@
-//! A back end with a server has two parts (ADR 0191). An *adapter* asks the server. A *dialect* builds the requests and judges the
-//! replies, as a plugin of EMQ X 4.4 or as a named source of EMQX 5. `docs/dev/back-ends.md` has the table of their answers.
+//! A back end with a server has two parts (decisions/access.md#named-sources-and-dialects). An *adapter* asks the server. A *dialect* builds the
+//! requests and judges the replies, as a plugin of EMQ X 4.4 or as a named source of EMQX 5. `docs/dev/back-ends.md` has the table of their answers.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The queue in front of the connections of a back end. No client, user or host can fill it for the others (ADR 0104).
+//! The queue in front of the connections of a back end. No client, user or host can fill it for the others
+//! (decisions/access.md#circuit-breaker-and-fair-queue).
 //!
 //! A request passes four semaphores: those of its client, of its user name and of its host, and the shared one. So the backlog
 //! of each waits at its own semaphore, and another request waits for about one answer.

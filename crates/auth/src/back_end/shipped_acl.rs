@@ -2,7 +2,7 @@
 //!
 //! Many installations of EMQ X 4.4 configure only authentication, and 4.4 ignores failures of the default ACL query. This
 //! node ignores them until the first answer. From then on a failure is an outage, even after a restart and on
-//! the other nodes (ADR 0029, 0104).
+//! the other nodes (decisions/management.md#changes-in-two-phases, decisions/access.md#circuit-breaker-and-fair-queue).
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The ordered ACL rules of one client id or user name, or for all clients, in one record (ADR 0083).
+//! The ordered ACL rules of one client id or user name, or for all clients, in one record (decisions/access.md#acl-records).
 //!
 //! A list hides the single entries of its name that are not newer than itself, so one record replaces all rules at once.
 

@@ -24,7 +24,8 @@ pub struct Ban {
     /// True if the account of a tenant has set it. Such accounts can change no other ban.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub by_tenant: bool,
-    /// True if the ban ends only connections. Nobody has counted the messages of the persistent sessions, so these stay (ADR 0174).
+    /// True if the ban ends only connections. Nobody has counted the messages of the persistent sessions, so these stay
+    /// (decisions/management.md#nothing-deletes-waiting-data-unasked).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_sessions: bool,
 }

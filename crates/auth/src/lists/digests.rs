@@ -1,4 +1,4 @@
-//! The keyed digests of the users' passwords (ADR 0124).
+//! The keyed digests of the users' passwords (decisions/access.md#password-hashes-and-keyed-digests).
 //!
 //! A digest has a record of its own, so a login never writes the record of a user.
 

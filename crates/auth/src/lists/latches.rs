@@ -1,4 +1,5 @@
-//! Latches: defaults that a cluster has closed for good. Removing the last user or rule does not open them again (ADR 0157).
+//! Latches: defaults that a cluster has closed for good. Removing the last user or rule does not open them again
+//! (decisions/access.md#closed-defaults-and-latches).
 //!
 //! A latch closes in memory together with its cause, and gets its record afterwards.
 

@@ -1,4 +1,4 @@
-//! The records that belong to a tenant, and the form of its users and accounts (ADR 0136).
+//! The records that belong to a tenant, and the form of its users and accounts (decisions/tenants.md#deleting-a-tenant).
 
 use serde::ser::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -1,4 +1,4 @@
-//! The tenants: customers with their own topics, client ids, limits and accounts (ADR 0133).
+//! The tenants: customers with their own topics, client ids, limits and accounts (decisions/tenants.md#a-tenant-is-a-prefix).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -33,7 +33,7 @@ pub struct User {
     /// The only client id with which the user may log in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_id: Option<String>,
-    /// The tenant of the user's clients (ADR 0133).
+    /// The tenant of the user's clients (decisions/tenants.md#a-tenant-is-a-prefix).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
     /// True if the user's clients may use the topics of all tenants. It has no effect for the user of a tenant.

@@ -1,4 +1,4 @@
-//! The PBKDF2 hashes of the plugin mosquitto-go-auth (ADR 0129).
+//! The PBKDF2 hashes of the plugin mosquitto-go-auth (decisions/migration.md#readers-bound-their-work).
 //!
 //! A setting of that plugin says whether a salt is Base64 or counts as it is written. The hash does not, so both are tried.
 

@@ -1,7 +1,7 @@
 //! Computes the hashes that a [`HashScheme`] names, for built-in users and for back ends.
 //!
-//! A built-in user's hash names its scheme, so it stays valid when the settings change (ADR 0083). Its text is that of bcrypt, or
-//! `hash1:SCHEME:SALT:HASH`, where salt and hash are hexadecimal.
+//! A built-in user's hash names its scheme, so it stays valid when the settings change (decisions/access.md#password-hashes-and-keyed-digests). Its
+//! text is that of bcrypt, or `hash1:SCHEME:SALT:HASH`, where salt and hash are hexadecimal.
 
 use bcrypt::HashParts;
 use config::{DigestAlgorithm, HashScheme, Mac, SaltPosition};

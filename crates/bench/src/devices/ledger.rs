@@ -23,7 +23,7 @@ pub(crate) struct Ledger {
     /// For the messages to timed consumers: the times from the first attempt to the acknowledgement, and to the delivery.
     pub to_puback: Histogram,
     pub to_consumer: Histogram,
-    /// The cluster has session groups. A QoS 2 message may then wait in a relay queue after its PUBREC (ADR 0090).
+    /// The cluster has session groups. A QoS 2 message may then wait in a relay queue after its PUBREC (decisions/replication.md#relay-queues).
     pub is_divided: bool,
     /// Some nodes may not reach each other.
     pub is_split: bool,

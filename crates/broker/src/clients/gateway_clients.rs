@@ -1,5 +1,5 @@
-//! The state that a shard keeps only for the clients of gateways: the client ids as which they act, and their route caches (ADR
-//! 0055).
+//! The state that a shard keeps only for the clients of gateways: the client ids as which they act, and their route caches
+//! (decisions/gateways.md#gateways-are-clients-of-the-node).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -20,7 +20,7 @@ pub(crate) struct Will {
     pub(crate) query: u64,
 }
 
-/// The known part of a will's right to be published (ADR 0102).
+/// The known part of a will's right to be published (decisions/sessions.md#the-right-to-publish-a-will).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WillPermission {
     /// No back end had to be asked so far.

@@ -1,4 +1,4 @@
-//! Every event of a shard, declared once (ADR 0037). An event borrows its parts, so an observer copies only what it keeps.
+//! Every event of a shard, declared once (decisions/structure.md#events-and-the-handle). An event borrows its parts, so an observer copies only what it keeps.
 
 use std::net::SocketAddr;
 

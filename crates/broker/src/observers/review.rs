@@ -1,4 +1,4 @@
-//! A *review* is a check of a message that takes time, because another process decides (ADR 0040).
+//! A *review* is a check of a message that takes time, because another process decides (decisions/rules.md#hook-servers).
 
 use model::{ConnId, SessionGroups};
 use mqtt::Message;

@@ -45,7 +45,8 @@ impl Selector {
         self
     }
 
-    /// Says that the observer has a sink for the messages in this scope, which a full queue must not starve (ADR 0167).
+    /// Says that the observer has a sink for the messages in this scope, which a full queue must not starve
+    /// (decisions/memory.md#why-a-full-queue-holds-its-publishers).
     pub fn and_sink(mut self, scope: SelectorScope) -> Selector {
         self.0.push((SINK, scope));
         self

@@ -1,4 +1,4 @@
-//! The ACL for the messages to a client (ADR 0094, 0163). Most clients need no check, and learn that at their first message.
+//! The ACL for the messages to a client (decisions/access.md#the-acl-at-delivery). Most clients need no check, and learn that at their first message.
 
 use config::ReadCheck;
 use model::access::cache::{KnownReads, ReadCache};

@@ -1,5 +1,5 @@
-//! Keeps clients without a tenant away from the topics of tenants (ADR 0133), and all publishers away from the records of
-//! devices (ADR 0196). No ACL rule or superuser overrides these checks.
+//! Keeps clients without a tenant away from the topics of tenants (decisions/tenants.md#a-tenant-is-a-prefix), and all publishers away from the records of
+//! devices (decisions/rules.md#last-seen-devices-and-replays). No ACL rule or superuser overrides these checks.
 //!
 //! A client of a tenant reaches no other one, as its mountpoint begins with the prefix of that tenant.
 

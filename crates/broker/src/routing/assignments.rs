@@ -1,4 +1,5 @@
-//! The subscriptions of a shard that operators have assigned (ADR 0130). A delivery reads them only after the ACL has denied it.
+//! The subscriptions of a shard that operators have assigned (decisions/access.md#assigned-subscriptions). A delivery reads them only after the ACL
+//! has denied it.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! The readers of streams on one shard (ADR 0155). A reader is in one of two places. While its client has messages to take, it waits
-//! in the mailbox like a replay of retained messages, with its marker in `after`. While it waits for a batch, it is here.
+//! The readers of streams on one shard (decisions/streams.md#a-stream-is-a-session-without-a-client). A reader is in one of two places. While its
+//! client has messages to take, it waits in the mailbox like a replay of retained messages, with its marker in `after`. While it waits for a batch, it is here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The migration of stored session logs (ADR 0186), which `local` wrote up to release 0.6 and an import still writes. Their sessions
-//! return to memory, from where `quorum/adopt.rs` moves them into the Raft log.
+//! The migration of stored session logs (decisions/replication.md#one-durable-engine), which `local` wrote up to release 0.6 and an import still
+//! writes. Their sessions return to memory, from where `quorum/adopt.rs` moves them into the Raft log.
 
 mod imported;
 mod record;

@@ -1,4 +1,4 @@
-//! A restricted client claims its client id only after the owner of the session is known (ADR 0069): the claim alone ends the
+//! A restricted client claims its client id only after the owner of the session is known (decisions/access.md#session-owners): the claim alone ends the
 //! owner's connection. The owner is in this shard, in the shard of a peer, or in the replica of this node.
 //!
 //! If a node cannot be asked, the owner that it has announced counts. A session that it has begun since is protected when the two

@@ -1,4 +1,4 @@
-//! The view of operators into the queues in the memory of a shard (ADR 0137).
+//! The view of operators into the queues in the memory of a shard (decisions/management.md#views-into-queues).
 
 use std::collections::VecDeque;
 use std::ops::Range;

@@ -1,5 +1,6 @@
-//! Checks the subscriptions that a login would resume: with the back ends if another tenant may have made them (ADR 0120), and with
-//! the rules if a default has become stricter (ADR 0164). This is the last step of an owner check, so the session is still untouched.
+//! Checks the subscriptions that a login would resume: with the back ends if another tenant may have made them (decisions/access.md#session-owners), and with
+//! the rules if a default has become stricter (decisions/access.md#a-stricter-default-destroys-nothing). This is the last step of an owner check, so
+//! the session is still untouched.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -139,7 +140,7 @@ impl RaftOutbox {
     }
 
     /// True if release 0.4 has stored the session, and has delivered its messages without asking a back end. It has not noted which
-    /// subscriptions an operator made (ADR 0147).
+    /// subscriptions an operator made (decisions/cluster.md#only-the-previous-release-is-a-neighbour).
     pub(super) fn lacks_markers(&self, check: &OwnerCheck, clients: &Directory, subscriptions: &Subscriptions) -> bool {
         let info = &check.waiting.pending.info;
         let local = self.owned_subscriptions(&info.client_id, clients, subscriptions);

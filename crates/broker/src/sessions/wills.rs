@@ -109,8 +109,9 @@ impl Shard {
         self.clients[slot].will = None;
     }
 
-    /// The Raft log skips the earlier will that a cut-off peer has published for this client (ADR 0118). So the will of the present
-    /// connection comes unless its client returns. If this node was the one that was cut off, the Raft log publishes that itself.
+    /// The Raft log skips the earlier will that a cut-off peer has published for this client
+    /// (decisions/sessions.md#the-order-of-connections-and-wills). So the will of the present connection comes unless its client returns. If this
+    /// node was the one that was cut off, the Raft log publishes that itself.
     pub(super) fn replace_skipped_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let is_in_touch =

@@ -1,4 +1,4 @@
-//! Subscriptions of features, such as bridges (ADR 0041). A feature has a slot in the subscription index and in shared
+//! Subscriptions of features, such as bridges (decisions/rules.md#bridges-and-sources). A feature has a slot in the subscription index and in shared
 //! groups, but not in the client directory. So it has no mailbox, and no takeover, kick, ban or wipe affects it.
 
 use std::collections::BTreeSet;

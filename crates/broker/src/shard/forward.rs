@@ -87,7 +87,7 @@ impl Shard {
                 // Record the retained message, so that a new subscription does not get an older one afterwards
                 // [MQTT-4.6.0-6]. Skip this if there are no local subscribers: the message may come from a cluster that this
                 // node has just left. A lane may outlast a split: until its node counts as back, a will would take the message
-                // for the last one of a dead node, and replace it (ADR 0143).
+                // for the last one of a dead node, and replace it (decisions/sessions.md#late-input-in-a-split).
                 if let Some(stamp) = frame.head.retained
                     && !(own.is_empty() && routes.targets.destinations.iter().all(|p| p.is_peer()))
                     && !self.sessions.is_out_of_reach(from)

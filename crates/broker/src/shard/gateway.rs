@@ -1,4 +1,4 @@
-//! Gateway requests that have no MQTT packet (ADR 0055).
+//! Gateway requests that have no MQTT packet (decisions/gateways.md#gateways-are-clients-of-the-node).
 
 use std::net::SocketAddr;
 

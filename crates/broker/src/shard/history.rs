@@ -1,4 +1,5 @@
-//! Subscriptions to streams (ADR 0155). Such a subscription is an ordinary one with a *reader*, which asks the driver for batches.
+//! Subscriptions to streams (decisions/streams.md#a-stream-is-a-session-without-a-client). Such a subscription is an ordinary one with a *reader*,
+//! which asks the driver for batches.
 
 use model::access::Verdict;
 use model::routing::linked;

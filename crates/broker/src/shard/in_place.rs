@@ -1,4 +1,4 @@
-//! A large PUBLISH whose payload the driver reads straight into the buffer of its message (ADR 0050).
+//! A large PUBLISH whose payload the driver reads straight into the buffer of its message (decisions/speed.md#large-payloads-are-read-in-place).
 
 use model::ConnId;
 use mqtt::packet::{Packet, Publish};

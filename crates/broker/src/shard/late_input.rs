@@ -1,4 +1,4 @@
-//! Gives a retained message the time of its arrival, if this node reads it late during a network split (ADR 0143).
+//! Gives a retained message the time of its arrival, if this node reads it late during a network split (decisions/sessions.md#late-input-in-a-split).
 //!
 //! The input of a connection may wait for a peer until that counts as unreachable. Its client may meanwhile have connected on the
 //! other side. With the time of their reading, its old messages would replace the new ones.

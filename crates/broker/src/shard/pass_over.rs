@@ -1,4 +1,4 @@
-//! A shared group passes over the members that may not receive a message (ADR 0094). Only the home shard of a member knows its
+//! A shared group passes over the members that may not receive a message (decisions/access.md#the-acl-at-delivery). Only the home shard of a member knows its
 //! permissions, so the message visits the destinations of the group in one order, and its selector has the step that it has reached.
 
 use std::ops::Range;

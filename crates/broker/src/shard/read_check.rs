@@ -1,4 +1,4 @@
-//! The ACL at delivery (ADR 0094, 0163). A message is checked before it is sent, and before it is queued where
+//! The ACL at delivery (decisions/access.md#the-acl-at-delivery). A message is checked before it is sent, and before it is queued where
 //! the client's login is known.
 
 use model::DropReason;

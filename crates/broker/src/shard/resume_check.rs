@@ -1,5 +1,5 @@
 //! The check of the messages that have waited for a session, when a client resumes it: their publisher may be banned by now
-//! (ADR 0102), or they were queued for a login with other rights (ADR 0103).
+//! (decisions/sessions.md#the-right-to-publish-a-will), or they were queued for a login with other rights (decisions/access.md#resumed-sessions).
 
 use model::access::SessionRights;
 use model::routing::subscription::Subscription;

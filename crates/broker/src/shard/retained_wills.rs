@@ -1,4 +1,4 @@
-//! Decides whether a retained will is older or newer than the retained message of its topic (ADR 0062).
+//! Decides whether a retained will is older or newer than the retained message of its topic (decisions/sessions.md#a-will-has-one-time).
 
 use cluster::Stamp;
 use model::retained::RetainedSearch;

@@ -1,4 +1,4 @@
-//! Applies changed zone settings to the existing clients and sessions of a shard (ADR 0048).
+//! Applies changed zone settings to the existing clients and sessions of a shard (decisions/management.md#changes-in-two-phases).
 
 use std::sync::Arc;
 

@@ -126,7 +126,7 @@ impl HandshakeIdentity {
     }
 }
 
-/// The standing of the node at the other end (ADR 0159).
+/// The standing of the node at the other end (decisions/cluster.md#the-secret-of-a-cluster).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trust {
     /// The peer has proved a cookie, or the secret of the cluster.

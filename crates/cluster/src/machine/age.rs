@@ -1,5 +1,5 @@
 //! The age of a cluster, which decides the direction of a join by discovery. A wrong clock must not make a cluster
-//! older, so the members also count the time for which the cluster has run (ADR 0025).
+//! older, so the members also count the time for which the cluster has run (decisions/cluster.md#replaced-nodes).
 
 use super::*;
 use crate::id::{ClusterRank, RankFactors};

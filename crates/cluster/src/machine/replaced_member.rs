@@ -1,5 +1,5 @@
 //! A node that has the name of an absent member, but not its identity: the machine was replaced, or has lost its disk.
-//! Such a node must not act as a cluster of its own, so it waits for a join (ADR 0025).
+//! Such a node must not act as a cluster of its own, so it waits for a join (decisions/cluster.md#replaced-nodes).
 //!
 //! Each node sends its [`MemberList`] to the nodes of other clusters that it is connected to. The receiver decides.
 

@@ -1,5 +1,5 @@
-//! The secret of a cluster, which stands in for a cookie (ADR 0159). A new cluster makes it at once, and a cluster of release 0.6
-//! at the end of its upgrade. It travels with the member set, to members only, and only over encrypted links.
+//! The secret of a cluster, which stands in for a cookie (decisions/cluster.md#the-secret-of-a-cluster). A new cluster makes it at once, and a
+//! cluster of release 0.6 at the end of its upgrade. It travels with the member set, to members only, and only over encrypted links.
 
 use sha2::{Digest as _, Sha256};
 

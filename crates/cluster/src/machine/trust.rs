@@ -1,4 +1,4 @@
-//! The rights of a node that has proved neither a cookie nor the secret of the cluster, and the invitations (ADR 0159).
+//! The rights of a node that has proved neither a cookie nor the secret of the cluster, and the invitations (decisions/cluster.md#the-secret-of-a-cluster).
 
 use super::*;
 use crate::bus::handshake;

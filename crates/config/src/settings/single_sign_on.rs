@@ -1,4 +1,4 @@
-//! `dashboard.sso.*`: single sign-on by OpenID Connect (ADR 0140).
+//! `dashboard.sso.*`: single sign-on by OpenID Connect (decisions/access.md#single-sign-on).
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -385,7 +385,8 @@ pub enum SessionDurability {
 /// Behaviour of a full message queue when another message arrives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OverflowPolicy {
-    /// The publisher is held back, unless that would starve others (ADR 0167). With a limit by count it is `DropOldest`.
+    /// The publisher is held back, unless that would starve others (decisions/memory.md#why-a-full-queue-holds-its-publishers). With a limit by count
+    /// it is `DropOldest`.
     Auto,
     /// The oldest message is dropped.
     DropOldest,

@@ -1,4 +1,4 @@
-//! Distinguishes a forbidden topic from an account without any permission. Both get `not_authorized` (ADR 0146).
+//! Distinguishes a forbidden topic from an account without any permission. Both get `not_authorized` (decisions/rules.md#bad-records).
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher};

@@ -1,5 +1,5 @@
 //! Subscription identifiers that encode their filters. From an identifier and a message's topic, any node can rebuild the
-//! filter, although MQTT cannot list a session's subscriptions (ADR 0044). The broker stores them, so the layout must not
+//! filter, although MQTT cannot list a session's subscriptions (decisions/rules.md#cluster-links). The broker stores them, so the layout must not
 //! change:
 //!
 //! ```text

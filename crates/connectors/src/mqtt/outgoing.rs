@@ -1,6 +1,6 @@
 //! Messages to the remote broker: the inflight window, and the outcomes of a batch.
 //!
-//! The caller decides whether a suspect message is given up (ADR 0146).
+//! The caller decides whether a suspect message is given up (decisions/rules.md#bad-records).
 
 use std::collections::BTreeMap;
 

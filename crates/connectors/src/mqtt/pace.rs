@@ -1,4 +1,4 @@
-//! Slows a client down if the broker throttles it (ADR 0146). A smaller window would not do that on a fast link.
+//! Slows a client down if the broker throttles it (decisions/rules.md#bad-records). A smaller window would not do that on a fast link.
 
 use mqtt::Now;
 

@@ -1,4 +1,4 @@
-//! The writes that a pool has given up without an answer (ADR 0068).
+//! The writes that a pool has given up without an answer (decisions/rules.md#repeated-writes-to-databases).
 //!
 //! No server timeout ends a commit that waits for a standby, and its session outlives the socket. Each retry would use up
 //! another connection, and all retries would commit in the end.

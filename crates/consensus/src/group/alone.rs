@@ -1,4 +1,5 @@
-//! A node of a two-node cluster continues without its peer, and the two Raft histories merge later (ADR 0034, 0063).
+//! A node of a two-node cluster continues without its peer, and the two Raft histories merge later
+//! (decisions/replication.md#a-replaced-history-is-imported, decisions/replication.md#one-of-two-nodes-goes-on-alone).
 
 use raft::eraftpb::EntryType;
 
@@ -69,7 +70,8 @@ impl<M: Machine, T> Group<M, T> {
         let awaited = self.awaited_nodes(now).into_iter().filter(|node| !self.is_disposable(*node));
         let others = heard().map(|status| status.replica.node()).chain(awaited);
         let [other] = <[NodeKey; 1]>::try_from(Vec::from_iter(others)).ok()?;
-        // A peer that leads a later history has continued alone, so the state of this node is outdated (ADR 0112).
+        // A peer that leads a later history has continued alone, so the state of this node is outdated
+        // (decisions/replication.md#one-of-two-nodes-goes-on-alone).
         self.peers
             .last_status(other)
             .is_none_or(|status| status.group <= Some(engine.group) || !status.has_leader)

@@ -1,5 +1,5 @@
-//! The end of a log that is divided (ADR 0088). A replica that has applied the last entry leaves Raft, and tells the other
-//! nodes. A node that has this entry commits it, so a quorum of the voters reaches the end. Any other node drops its state.
+//! The end of a log that is divided (decisions/replication.md#the-division-and-its-journals). A replica that has applied the last entry leaves Raft,
+//! and tells the other nodes. A node that has this entry commits it, so a quorum of the voters reaches the end. Any other node drops its state.
 
 use super::Group;
 use crate::frame::Frame;

@@ -97,7 +97,7 @@ impl<M: Machine, T> Group<M, T> {
         self.incoming.take_if(|it| it.from == from).filter(|it| (it.head.index, it.parts) == (index, parts))
     }
 
-    /// Decides whether a frame of a snapshot got lost, wherever that has happened (ADR 0111).
+    /// Decides whether a frame of a snapshot got lost, wherever that has happened (decisions/replication.md#a-lost-snapshot-frame-is-reported).
     pub(super) fn check_sent_parts(&mut self, from: NodeKey, sent: SentParts, now: Now) {
         let Some(mut incoming) = self.take_incoming_without_gap(from, sent.index, sent.parts) else {
             return self.lost_snapshot = Some((from, sent.attempt));

@@ -1,5 +1,5 @@
-//! Tells whether a waiting proposal is likely to be committed (ADR 0063). The caller decides from this how long its clients
-//! wait.
+//! Tells whether a waiting proposal is likely to be committed (decisions/replication.md#one-of-two-nodes-goes-on-alone). The caller decides from this
+//! how long its clients wait.
 
 use super::Group;
 use crate::log::Replicas;
@@ -38,7 +38,7 @@ impl<M: Machine, T> Group<M, T> {
         self.peers.running().next().is_none() && self.known_replicas().is_some_and(|it| it.voters == [self.replica])
     }
 
-    /// The number of members that are down, and whose place other nodes have taken (ADR 0109).
+    /// The number of members that are down, and whose place other nodes have taken (decisions/cluster.md#retiring-members-and-replicants).
     pub fn retiring_count(&self, now: Now) -> usize {
         self.peers.members().filter(|node| self.is_retiring(*node, now)).count()
     }

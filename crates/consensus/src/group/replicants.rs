@@ -1,4 +1,4 @@
-//! A replicant has no lasting disk, so it gets no vote (ADR 0126).
+//! A replicant has no lasting disk, so it gets no vote (decisions/cluster.md#retiring-members-and-replicants).
 
 use super::Group;
 use crate::{Machine, NodeKey, Now};

@@ -1,5 +1,5 @@
-//! A member that is down *retires* when other nodes have taken its place (ADR 0109). It loses its votes, and a group without a quorum
-//! does not wait for it. It counts again as soon as it runs.
+//! A member that is down *retires* when other nodes have taken its place (decisions/cluster.md#retiring-members-and-replicants). It loses its votes,
+//! and a group without a quorum does not wait for it. It counts again as soon as it runs.
 
 use super::Group;
 use crate::id::ReplicaId;

@@ -1,5 +1,5 @@
-//! Decides which replicas fit into the memory and the disk of a node (ADR 0110). Admission does not count the memory of an absent
-//! node, or a disk that the quorum can do without. So the groups of a node may outgrow it.
+//! Decides which replicas fit into the memory and the disk of a node (decisions/memory.md#a-node-gives-up-replicas-that-do-not-fit). Admission does
+//! not count the memory of an absent node, or a disk that the quorum can do without. So the groups of a node may outgrow it.
 
 use std::cmp::Reverse;
 

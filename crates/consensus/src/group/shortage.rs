@@ -65,8 +65,8 @@ impl<M: Machine, T> Group<M, T> {
         self.may_have_too_many_blobs().then_some(Shortage::Disk(self.setup.node))
     }
 
-    /// Returns a [`Group::backlog_shortage`] in which new messages need the room of old ones (ADR 0096). Another node counts
-    /// only if it has applied the entry `last_cut`.
+    /// Returns a [`Group::backlog_shortage`] in which new messages need the room of old ones
+    /// (decisions/memory.md#only-new-messages-displace-old-ones). Another node counts only if it has applied the entry `last_cut`.
     pub fn overflow(&self, last_cut: u64, now: Now) -> Option<Shortage> {
         let find = |own, of_other: fn(&Status) -> bool| {
             self.find_node(own, |it| of_other(it) && it.applied.1 >= last_cut, now)

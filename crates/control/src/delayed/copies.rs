@@ -1,5 +1,5 @@
-//! Keeps this node's delayed messages in sync with their copies in the Raft log, and takes over those of lost nodes (ADR
-//! 0036). Each session group has the copies whose keys name it, and is synced on its own.
+//! Keeps this node's delayed messages in sync with their copies in the Raft log, and takes over those of lost nodes
+//! (decisions/sessions.md#copies-of-wills-and-delayed-messages). Each session group has the copies whose keys name it, and is synced on its own.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,4 +1,5 @@
-//! The steps that empty a node: it evicts clients, and moves their sessions (ADR 0045). The caller sets the pace.
+//! The steps that empty a node: it evicts clients, and moves their sessions (decisions/sessions.md#sessions-move-without-their-clients). The caller
+//! sets the pace.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! A stopping or leaving node hands off its clients, its sessions and the pending wills of evicted clients to the remaining nodes (ADR
-//! 0045). Replicated sessions need no handoff.
+//! A stopping or leaving node hands off its clients, its sessions and the pending wills of evicted clients to the remaining nodes
+//! (decisions/sessions.md#sessions-move-without-their-clients). Replicated sessions need no handoff.
 
 use std::time::Duration;
 

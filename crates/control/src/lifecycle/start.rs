@@ -22,7 +22,7 @@ pub struct StartSettings {
     /// `cluster.join_wait`.
     pub join_wait: Duration,
     /// A node without a member list may replace a lost member. It learns that only when the cluster connects to it, and messages
-    /// that it acknowledged earlier would reach no subscriber (ADR 0025).
+    /// that it acknowledged earlier would reach no subscriber (decisions/cluster.md#replaced-nodes).
     pub may_replace_member: bool,
 }
 
@@ -32,7 +32,7 @@ pub enum StartStep {
     LoadHooks,
     /// Waits for the end of the first round of discovery, if there is one.
     AwaitDiscovery,
-    /// Waits without a limit until a replicant with discovery has a core (ADR 0126).
+    /// Waits without a limit until a replicant with discovery has a core (decisions/cluster.md#retiring-members-and-replicants).
     AwaitCore,
     StartRules,
     /// Migrates the sessions that an earlier release or an import has stored.

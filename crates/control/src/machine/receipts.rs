@@ -1,6 +1,6 @@
-//! Receipts for records of the replicated maps (ADR 0169). A peer gets the records in a request, and answers when it has synced them.
-//! A retained message needs one receipt. An operator's deletion of it, and a change of users, rights or bans, need a majority.
-//! This node runs one sync at a time, and all that arrives meanwhile shares the next one.
+//! Receipts for records of the replicated maps (decisions/sessions.md#receipts-for-retained-messages-and-access-changes). A peer gets the records in
+//! a request, and answers when it has synced them. A retained message needs one receipt. An operator's deletion of it, and a change of users, rights
+//! or bans, need a majority. This node runs one sync at a time, and all that arrives meanwhile shares the next one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Tells the shards when they have all claims that a returning peer has made during a split. The sequence number of the peer's
-//! tables decides that, as the clocks of two nodes may differ (ADR 0114).
+//! tables decides that, as the clocks of two nodes may differ (decisions/sessions.md#sessions-of-a-silent-node-do-not-expire).
 
 use std::collections::BTreeMap;
 

@@ -19,7 +19,7 @@ const HYSTERESIS: u64 = 3;
 const REPLICATED: u64 = 70;
 const REPLICATED_QUEUES: u64 = 10;
 /// Memory-mapped files count as used memory only up to this percentage of the limit. The node cannot free them, so they must
-/// not cause permanent memory pressure (ADR 0058).
+/// not cause permanent memory pressure (decisions/memory.md#mapped-code-and-the-memory-limit).
 const FILES_MAX: u64 = 50;
 /// The default memory limit, in percent of the memory of the host or the control group.
 const SHARE: u64 = 80;

@@ -23,7 +23,8 @@ const ARRIVAL_PAUSE: Duration = Duration::from_secs(3);
 const EVICTED_AT_ONCE: usize = 16;
 /// Clients are evicted only if together they hold at least 1/`WORTHWHILE` of the memory that has to be freed.
 const WORTHWHILE: u64 = 10;
-/// Clients are evicted only if they have taken this percentage of the limit since the node refuses messages (ADR 0096).
+/// Clients are evicted only if they have taken this percentage of the limit since the node refuses messages
+/// (decisions/memory.md#only-new-messages-displace-old-ones).
 const EVICTING_GROWTH: u64 = 1;
 
 /// The node around the memory monitor.

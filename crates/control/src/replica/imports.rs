@@ -1,5 +1,5 @@
 //! Imports the sessions of journals whose Raft log was replaced by another cluster's log. The procedure proposes the contents of
-//! a journal, and removes it when all are applied. A crash restarts the import (ADR 0034).
+//! a journal, and removes it when all are applied. A crash restarts the import (decisions/replication.md#a-replaced-history-is-imported).
 
 use std::io;
 use std::ops::Range;

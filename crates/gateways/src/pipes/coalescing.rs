@@ -1,5 +1,5 @@
-//! Coalescing of wake-ups (ADR 0055). A message from a device wakes the gateway and a shard, and its acknowledgement wakes
-//! the gateway again. So a gateway pauses between loop iterations at a much lower load than a shard, and for longer.
+//! Coalescing of wake-ups (decisions/gateways.md#gateways-are-clients-of-the-node). A message from a device wakes the gateway and a shard, and its
+//! acknowledgement wakes the gateway again. So a gateway pauses between loop iterations at a much lower load than a shard, and for longer.
 
 use std::time::Duration;
 

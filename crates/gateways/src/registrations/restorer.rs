@@ -1,4 +1,4 @@
-//! Chooses the stored registrations that this node restores before their devices send anything (ADR 0071).
+//! Chooses the stored registrations that this node restores before their devices send anything (decisions/gateways.md#lwm2m-registrations).
 //!
 //! A registration belongs to its home node. While that node's gateway is not serving, another node restores the
 //! registration. A restoration never takes a session over: the device may have registered with a node that stores nothing.

@@ -1,4 +1,4 @@
-//! The DTLS state of one listener: its settings, its counters, and the sessions that keep its associations open (ADR 0056).
+//! The DTLS state of one listener: its settings, its counters, and the sessions that keep its associations open (decisions/gateways.md#dtls).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

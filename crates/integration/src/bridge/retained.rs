@@ -1,4 +1,4 @@
-//! Keeps the retained message of a topic that goes both ways equal on both sides (ADR 0122).
+//! Keeps the retained message of a topic that goes both ways equal on both sides (decisions/rules.md#loops-and-echoes).
 //!
 //! The remote broker sends its retained messages after each connect. One of them may replace a newer message of this
 //! cluster that still waits in the queue. That message will win at the remote broker, so it is published here again.

@@ -1,4 +1,4 @@
-//! Exact counts of the records in a buffer, for the changes that may delete them (ADR 0177). Metrics may lag behind.
+//! Exact counts of the records in a buffer, for the changes that may delete them (decisions/rules.md#removed-rules). Metrics may lag behind.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

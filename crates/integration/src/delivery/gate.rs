@@ -1,4 +1,4 @@
-//! Keeps the events of a client in order across all buffers of one resource, on all nodes (ADR 0065).
+//! Keeps the events of a client in order across all buffers of one resource, on all nodes (decisions/rules.md#order-of-events).
 //!
 //! ```text
 //! shard: stamp → buffer → pipeline: held ─ the gate grants its turn ─→ stream → sink

@@ -1,4 +1,4 @@
-//! A node that drains or leaves gives the records that only it has to the same queue on a peer (ADR 0170).
+//! A node that drains or leaves gives the records that only it has to the same queue on a peer (decisions/rules.md#at-least-once-by-default).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The dead letters that a queue keeps on the disk of its node (ADR 0184). They are a spool, which is made for the first one.
+//! The dead letters that a queue keeps on the disk of its node (decisions/rules.md#dead-letters). They are a spool, which is made for the first one.
 //!
 //! A stored dead letter has the creation time of its record (8 bytes, big endian), and then record format 1.
 

@@ -1,4 +1,4 @@
-//! The order keys (publishers) whose messages are refused, because they exceeded a buffer's dead letter limit (ADR 0067).
+//! The order keys (publishers) whose messages are refused, because they exceeded a buffer's dead letter limit (decisions/rules.md#dead-letters).
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! The records of a queue in the Raft log: `delivery = at_least_once` (ADR 0043).
+//! The records of a queue in the Raft log: `delivery = at_least_once` (decisions/rules.md#buffers-in-the-raft-log).
 //!
 //! ```text
 //! shard: batch of records → Raft log ─ the node with the lease → consumer → machine → Sink::send

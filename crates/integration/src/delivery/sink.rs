@@ -8,7 +8,7 @@ use pipeline::{Outcome, Record, SinkLimits};
 /// The result of a successful probe (test request) to the receiver of a sink.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProbeResult {
-    /// The receiver answers, but may still refuse every record (ADR 0074).
+    /// The receiver answers, but may still refuse every record (decisions/rules.md#bad-records).
     Answers,
     /// The receiver has accepted a test write of a valid record.
     Writes,
@@ -25,7 +25,7 @@ pub trait Sink: Any + Send + Sync {
 
     /// Tests, without side effects, whether the receiver could accept a valid record now. If this probe fails, an
     /// [`Outcome::Failed`] counts as a fault of the server and not of the record. So the probe should fail for a server that
-    /// answers but accepts no records (ADR 0066).
+    /// answers but accepts no records (decisions/rules.md#bad-records).
     fn probe(&self) -> BoxFuture<'_, Result<ProbeResult, String>> {
         Box::pin(async { self.check().await.map(|()| ProbeResult::Answers) })
     }

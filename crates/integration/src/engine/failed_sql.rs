@@ -1,4 +1,4 @@
-//! The events on which the statement of a rule with `at_least_once` has failed (ADR 0067).
+//! The events on which the statement of a rule with `at_least_once` has failed (decisions/rules.md#dead-letters).
 //!
 //! Such an event becomes a record in the buffer `sql:RULE`, whose sink is the rule itself. The sink rejects a new record
 //! with its error, which makes it a dead letter. When a dead letter is resent, the sink runs the current statement on it.

@@ -1,4 +1,4 @@
-//! Runs one rule on the stored messages of a stream (ADR 0196).
+//! Runs one rule on the stored messages of a stream (decisions/rules.md#last-seen-devices-and-replays).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -44,7 +44,7 @@ pub(super) fn events_matching_topics(topics: &[String]) -> impl Iterator<Item = 
 }
 
 /// Whether the ordering timestamp of an event is current or backdated. `None` for message events, which need no timestamp
-/// because they are ordered only within one action (ADR 0065).
+/// because they are ordered only within one action (decisions/rules.md#order-of-events).
 pub(super) fn stamp_timing(event: EventType) -> Option<StampTiming> {
     match event {
         EventType::ClientDisconnected => Some(StampTiming::Early),

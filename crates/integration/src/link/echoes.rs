@@ -1,6 +1,6 @@
 //! An *echo* is a message that this cluster has sent to another broker, and that returns through a subscription of a bridge.
 //! The sending node records a hash of the message. The receiving bridge asks the nodes for that hash, and drops the message
-//! if one has it (ADR 0041). `own_echoes.rs` handles the echoes that return on the connection that sent them.
+//! if one has it (decisions/rules.md#loops-and-echoes). `own_echoes.rs` handles the echoes that return on the connection that sent them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The session of a fixed client id at another broker (ADR 0131). A second connection with that id would end the first, so the
+//! The session of a fixed client id at another broker (decisions/rules.md#fixed-client-ids). A second connection with that id would end the first, so the
 //! sources of a resource receive through the connection of its actions.
 
 use std::collections::BTreeMap;

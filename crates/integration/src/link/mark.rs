@@ -1,5 +1,5 @@
-//! Marks a message that came through a bridge. The marker is a suffix of the publisher name, so it reaches all nodes (ADR
-//! 0041).
+//! Marks a message that came through a bridge. The marker is a suffix of the publisher name, so it reaches all nodes
+//! (decisions/rules.md#loops-and-echoes).
 
 use broker::routing::linked;
 use mqtt::{Message, MessageRef, Properties, Property};
@@ -8,12 +8,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// The start of the publisher name: the client id that EMQ X 4.4 uses, and the version of the marker format. Two hashes of
 /// 16 hexadecimal digits follow.
 const PREFIX: &str = "bridge\u{0}1";
-/// Follows the hashes of a message that this cluster has sent and got back (ADR 0131).
+/// Follows the hashes of a message that this cluster has sent and got back (decisions/rules.md#fixed-client-ids).
 const RETURNED: &[u8] = b"!";
-/// A user property that keeps a cluster link from fetching back a message that this cluster has sent (ADR 0044). Its value
+/// A user property that keeps a cluster link from fetching back a message that this cluster has sent (decisions/rules.md#cluster-links). Its value
 /// is a hash of topic and payload, because applications may copy a request's properties into their response.
 const LINK_PROPERTY: &str = "flockmq-link";
-/// A user property that tells an echo from an equal message of another client (ADR 0122). Its hash also covers the broker.
+/// A user property that tells an echo from an equal message of another client (decisions/rules.md#loops-and-echoes). Its hash also covers the broker.
 const ECHO_PROPERTY: &str = "flockmq-echo";
 
 /// Returns the publisher name, with the marker, for a bridged message. `topic` is its topic at the remote broker.

@@ -1,4 +1,4 @@
-//! The echoes of the messages that a bridge has sent on its own connection (ADR 0067).
+//! The echoes of the messages that a bridge has sent on its own connection (decisions/rules.md#loops-and-echoes).
 //!
 //! Before MQTT 5.0, a client cannot control whether the broker sends its own messages back. So an echo is expected only
 //! until the broker has sent all pending messages, and no echo is expected from a broker that is known to return none.

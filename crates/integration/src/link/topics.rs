@@ -66,7 +66,7 @@ impl TopicMap {
     }
 
     /// True if a message that goes out by this map gets the topic `remote`, and one of the topic `local` would not go out again.
-    /// Such a *round trip* is no loop (ADR 0131).
+    /// Such a *round trip* is no loop (decisions/rules.md#fixed-client-ids).
     pub fn is_round_trip(&self, remote: &str, local: &str) -> bool {
         self.map(local).is_none() && self.source_of(remote).is_some()
     }

@@ -1,4 +1,4 @@
-//! Runs a source on the connection of a resource with `static_clientids` (ADR 0131).
+//! Runs a source on the connection of a resource with `static_clientids` (decisions/rules.md#fixed-client-ids).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The names, aliases and datatypes of the latest births of Sparkplug, as replicated records that no client sees (ADR 0183).
+//! The names, aliases and datatypes of the latest births of Sparkplug, as replicated records that no client sees (decisions/rules.md#sparkplug-births).
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};

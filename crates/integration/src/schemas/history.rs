@@ -1,4 +1,4 @@
-//! The latest births or deaths of one edge node or device, and whether a birth holds for a message (ADR 0183).
+//! The latest births or deaths of one edge node or device, and whether a birth holds for a message (decisions/rules.md#sparkplug-births).
 
 use mqtt::Epoch;
 

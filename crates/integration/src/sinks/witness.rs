@@ -1,4 +1,4 @@
-//! Keeps the last record that the server has accepted. Sending it again tests the server better than a ping (ADR 0066).
+//! Keeps the last record that the server has accepted. Sending it again tests the server better than a ping (decisions/rules.md#bad-records).
 
 use parking_lot::Mutex;
 

@@ -38,7 +38,7 @@ impl SourceChannel {
         messages.iter().filter(is_publishable).cloned().collect()
     }
 
-    /// Like [`publish_until_confirmed`], and counts the messages for tenants in their usage (ADR 0148).
+    /// Like [`publish_until_confirmed`], and counts the messages for tenants in their usage (decisions/tenants.md#a-shortage-falls-on-one-tenant).
     ///
     /// A source that is set up for a tenant waits for that tenant: at its limits, and while it is not active. Any other source
     /// may serve many tenants, and must not stop for one. Its messages for a suspended tenant count as failed.

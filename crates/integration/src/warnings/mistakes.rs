@@ -1,4 +1,4 @@
-//! The warnings for which a rule or a resource is refused when it is written (ADR 0171).
+//! The warnings for which a rule or a resource is refused when it is written (decisions/rules.md#strict-values-and-parameters).
 
 use super::names::MISSPELT;
 use super::placeholders::names_in_params;

@@ -1,4 +1,5 @@
-//! The one check and the writes of the built-in ACL rules (ADR 0173). Names are those inside the namespace of a change.
+//! The one check and the writes of the built-in ACL rules (decisions/management.md#one-writer-for-each-kind-of-entry). Names are those inside the
+//! namespace of a change.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

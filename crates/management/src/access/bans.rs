@@ -1,4 +1,4 @@
-//! The one form, check and write of a ban (ADR 0173), and the bans of the configuration.
+//! The one form, check and write of a ban (decisions/management.md#one-writer-for-each-kind-of-entry), and the bans of the configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Decides whether a password in the configuration replaces the stored one: only a change of its line does (ADR 0105).
+//! Decides whether a password in the configuration replaces the stored one: only a change of its line does
+//! (decisions/access.md#passwords-in-the-configuration).
 //!
 //! A file of the node has the hashes of its own lines. A record of the cluster has those of the lines that were in force.
 

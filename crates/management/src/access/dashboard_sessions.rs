@@ -1,4 +1,5 @@
-//! Sessions of the dashboard, and tokens. Each node has copies in its memory and merges those of the other nodes into them (ADR 0030).
+//! Sessions of the dashboard, and tokens. Each node has copies in its memory and merges those of the other nodes into them
+//! (decisions/management.md#proxies-and-dashboard-sessions).
 
 use std::cmp::Reverse;
 use std::collections::HashMap;

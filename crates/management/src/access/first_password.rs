@@ -1,4 +1,4 @@
-//! The password that a cluster makes for the default user of the dashboard, if no setting names one (ADR 0165).
+//! The password that a cluster makes for the default user of the dashboard, if no setting names one (decisions/management.md#the-first-password).
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! Closes the latches whose cause is a setting, a login source or a resource, and stores all closed ones (ADR 0157).
+//! Closes the latches whose cause is a setting, a login source or a resource, and stores all closed ones (decisions/access.md#closed-defaults-and-latches).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The login keys of the members: the upkeep of their digests, and the findings of the doctor (ADR 0124).
+//! The login keys of the members: the upkeep of their digests, and the findings of the doctor (decisions/access.md#password-hashes-and-keyed-digests).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

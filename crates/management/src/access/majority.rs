@@ -1,4 +1,5 @@
-//! A change of users, rights or bans, or the deletion of a retained message, is confirmed only when a majority of the nodes has it on disk (ADR 0169).
+//! A change of users, rights or bans, or the deletion of a retained message, is confirmed only when a majority of the nodes has it on disk
+//! (decisions/sessions.md#receipts-for-retained-messages-and-access-changes).
 
 use node::Node;
 

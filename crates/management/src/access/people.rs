@@ -1,4 +1,4 @@
-//! People who log in by single sign-on. They have no account: their rights are part of their sessions (ADR 0140).
+//! People who log in by single sign-on. They have no account: their rights are part of their sessions (decisions/access.md#single-sign-on).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Tells all nodes that a shipped ACL query has been answered, so that none of them ignores its failures (ADR 0104).
+//! Tells all nodes that a shipped ACL query has been answered, so that none of them ignores its failures (decisions/access.md#circuit-breaker-and-fair-queue).
 
 use std::sync::Arc;
 

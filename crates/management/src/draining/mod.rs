@@ -1,4 +1,4 @@
-//! Evacuation and rebalancing (ADR 0046). A *donor* is a node that gives clients away, and a *recipient* takes them.
+//! Evacuation and rebalancing (decisions/sessions.md#evacuation-and-rebalancing). A *donor* is a node that gives clients away, and a *recipient* takes them.
 //!
 //! `stages`, `evacuation`, `rebalance` and `pacing` make the decisions, and get the time as an input. `donor` acts on this
 //! node, and `api/coordinator.rs` drives a rebalance.

@@ -1,4 +1,5 @@
-//! Counts the messages that the end of sessions or a lower setting would delete, for [`Losses::allow`] (ADR 0174).
+//! Counts the messages that the end of sessions or a lower setting would delete, for [`Losses::allow`]
+//! (decisions/management.md#nothing-deletes-waiting-data-unasked).
 
 pub mod departure;
 pub(crate) mod local;

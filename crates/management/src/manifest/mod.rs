@@ -1,5 +1,5 @@
 //! A manifest declares the settings, users, rules and other entries of a cluster. This module compares one with the cluster, and
-//! makes the changes (ADR 0154).
+//! makes the changes (decisions/management.md#apply).
 //!
 //! `entries.rs` has its format, and each file of `sections/` checks, compares, writes and dumps one kind of entry. The command
 //! reads the files.

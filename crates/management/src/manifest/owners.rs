@@ -1,4 +1,4 @@
-//! The entries that each set of files owns, as replicated records (ADR 0178).
+//! The entries that each set of files owns, as replicated records (decisions/management.md#apply).
 //!
 //! A run never changes a list of keys. It adds lists with new ids, and removes only those that it has read. So the runs of two nodes
 //! cannot overwrite each other's keys.

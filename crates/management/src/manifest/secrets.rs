@@ -1,4 +1,4 @@
-//! Refuses a secret that is only a placeholder or ciphertext. Each reader of the repository would know it (ADR 0178).
+//! Refuses a secret that is only a placeholder or ciphertext. Each reader of the repository would know it (decisions/management.md#apply).
 //!
 //! No message quotes the text.
 

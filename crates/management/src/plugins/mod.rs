@@ -1,4 +1,4 @@
-//! Loads, unloads and reloads the plugins and modules of a running node (ADR 0029). `table.rs` has a row for each.
+//! Loads, unloads and reloads the plugins and modules of a running node (decisions/management.md#changes-in-two-phases). `table.rs` has a row for each.
 //!
 //! A change has two phases. The prepare phase reads and checks everything, and may fail. The commit phase applies the
 //! result. Changes of settings use the same rows and the same task (`settings.rs`).

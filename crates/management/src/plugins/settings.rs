@@ -1,4 +1,5 @@
-//! Applies changed configuration files and cluster-wide settings to this node and its plugins, all or nothing (ADR 0047).
+//! Applies changed configuration files and cluster-wide settings to this node and its plugins, all or nothing
+//! (decisions/management.md#settings-of-the-cluster).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

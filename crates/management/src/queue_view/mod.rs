@@ -1,4 +1,5 @@
-//! The view into queues (ADR 0137). `local` reads the parts of a queue that this node has, and `reader` joins those of all nodes.
+//! The view into queues (decisions/management.md#views-into-queues). `local` reads the parts of a queue that this node has, and `reader` joins those
+//! of all nodes.
 
 pub mod background;
 pub mod lag;

@@ -1,5 +1,5 @@
-//! Names the consumers that do not get past a message (ADR 0150): their full window does not move, or their connection ends at the same
-//! message again and again.
+//! Names the consumers that do not get past a message (decisions/speed.md#stalled-consumers): their full window does not move, or their connection
+//! ends at the same message again and again.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

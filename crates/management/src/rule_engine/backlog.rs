@@ -1,4 +1,4 @@
-//! Counts the records and dead letters that a change would delete, and ends the buffers of removed actions (ADR 0177).
+//! Counts the records and dead letters that a change would delete, and ends the buffers of removed actions (decisions/rules.md#removed-rules).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Rules, resources and shared actions as replicated records (ADR 0042), and their limits.
+//! Rules, resources and shared actions as replicated records (decisions/rules.md#rules-are-replicated-records), and their limits.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Runs a rule over the history of a stream (ADR 0196).
+//! Runs a rule over the history of a stream (decisions/rules.md#last-seen-devices-and-replays).
 //!
 //! A rule has at most one *replay*, which is a record of the cluster. The node that runs it writes its progress as another record, so
 //! that it cannot bring a cancelled replay back.

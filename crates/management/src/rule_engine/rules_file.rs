@@ -1,4 +1,4 @@
-//! Turns the definitions of `rule_engine.definitions` into records (ADR 0085).
+//! Turns the definitions of `rule_engine.definitions` into records (decisions/rules.md#declared-definitions-and-dialects).
 //!
 //! A node acts only on the definitions that have changed since it last read the setting. So a change by the API lasts, and
 //! nodes with older or fewer files undo nothing. Two kinds of records hold digests for that: `declared` has the definition that

@@ -1,4 +1,4 @@
-//! The decoded definitions of a cluster, and the removed actions whose buffers still send (ADR 0177).
+//! The decoded definitions of a cluster, and the removed actions whose buffers still send (decisions/rules.md#removed-rules).
 
 use std::collections::BTreeMap;
 

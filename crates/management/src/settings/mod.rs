@@ -1,5 +1,5 @@
-//! The data of changes of settings (ADR 0047). `rollout.rs` takes a change through the cluster, and `plugins/settings.rs` applies it
-//! in one node.
+//! The data of changes of settings (decisions/management.md#settings-of-the-cluster). `rollout.rs` takes a change through the cluster, and
+//! `plugins/settings.rs` applies it in one node.
 
 pub mod changes;
 pub mod edits;

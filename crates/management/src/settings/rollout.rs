@@ -1,4 +1,4 @@
-//! Rolls out a change of settings in the cluster: all running nodes check it, and only then it is written (ADR 0047).
+//! Rolls out a change of settings in the cluster: all running nodes check it, and only then it is written (decisions/management.md#settings-of-the-cluster).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Streams and declared queues (ADR 0155): their entries, and the changes of operators. The crate `streaming` serves them.
+//! Streams and declared queues (decisions/streams.md#a-stream-is-a-session-without-a-client): their entries, and the changes of operators. The crate
+//! `streaming` serves them.
 
 pub mod entries;
 pub mod export;

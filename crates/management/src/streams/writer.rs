@@ -1,5 +1,5 @@
-//! The one writer of streams and queues (ADR 0176). It reads through a quorum, checks a batch of edits, counts what they delete, and
-//! lets the Raft log check its conditions again.
+//! The one writer of streams and queues (decisions/streams.md#declarations-and-their-conditions). It reads through a quorum, checks a batch of edits,
+//! counts what they delete, and lets the Raft log check its conditions again.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The one form, check and write of a tenant (ADR 0136, 0173).
+//! The one form, check and write of a tenant (decisions/tenants.md#deleting-a-tenant, decisions/management.md#one-writer-for-each-kind-of-entry).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Completes the deletion of tenants. The state `deleting` is its only memory, so it goes on after any crash (ADR 0136).
+//! Completes the deletion of tenants. The state `deleting` is its only memory, so it goes on after any crash (decisions/tenants.md#deleting-a-tenant).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

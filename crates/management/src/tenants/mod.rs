@@ -1,4 +1,5 @@
-//! The data of tenants on one node, and the conditions for a new tenant (ADR 0136). `changes` and `deletion` act in the whole cluster.
+//! The data of tenants on one node, and the conditions for a new tenant (decisions/tenants.md#deleting-a-tenant). `changes` and `deletion` act in the
+//! whole cluster.
 
 pub mod changes;
 pub mod deletion;

@@ -1,4 +1,5 @@
-//! The rules, resources and settings that name a tenant. They outlive it, and would serve the next tenant of that name (ADR 0148).
+//! The rules, resources and settings that name a tenant. They outlive it, and would serve the next tenant of that name
+//! (decisions/tenants.md#a-shortage-falls-on-one-tenant).
 
 use node::Node;
 

@@ -1,4 +1,4 @@
-//! The rate limit for the accounts of each tenant, on all ports of this node (ADR 0141).
+//! The rate limit for the accounts of each tenant, on all ports of this node (decisions/tenants.md#requests-act-in-a-namespace).
 //!
 //! A request above the rate waits, so a program that sends one at a time is slowed but never refused. A request that keeps the
 //! HTTP thread busy, such as a long list, also pays for that time.

@@ -1,4 +1,5 @@
-//! Hands the entries of an import to the writer of each kind (ADR 0173). An entry that its writer refuses is skipped and listed.
+//! Hands the entries of an import to the writer of each kind (decisions/management.md#one-writer-for-each-kind-of-entry). An entry that its writer
+//! refuses is skipped and listed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

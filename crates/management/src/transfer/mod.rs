@@ -1,4 +1,4 @@
-//! Exports and imports of the data that all nodes of a cluster have. Neither holds a file in memory (ADR 0179).
+//! Exports and imports of the data that all nodes of a cluster have. Neither holds a file in memory (decisions/migration.md#exports).
 
 pub mod backups;
 mod entries;

@@ -12,7 +12,7 @@ use super::reader::{OwnSections, owner_of};
 use crate::tenants::references::{self, names_tenant};
 use crate::tenants::{TENANTS_MAX, TOMBSTONES, Tombstone, check_capacity, find};
 
-/// Says which tenants of a file an import takes (ADR 0148).
+/// Says which tenants of a file an import takes (decisions/tenants.md#a-shortage-falls-on-one-tenant).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TenantChoice {
     /// Takes this tenant alone, and nothing of the platform.

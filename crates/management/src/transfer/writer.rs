@@ -202,7 +202,7 @@ impl<'a> ExportWriter<'a> {
         staying.map(|(_, name, ..)| name).filter(|name| !is_other(name)).collect()
     }
 
-    /// All records of tenants are in one list that older releases ignore (ADR 0136).
+    /// All records of tenants are in one list that older releases ignore (decisions/tenants.md#deleting-a-tenant).
     fn tenant_rows(&self, tenants: &BTreeSet<&str>) -> impl Iterator<Item = Value> {
         let has_accounts = self.extent != Extent::Cluster(Accounts::Excluded);
         self.records.entries().take_while(|_| !tenants.is_empty()).filter_map(move |(key, value)| {

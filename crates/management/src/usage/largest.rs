@@ -1,5 +1,5 @@
-//! Names the tenants that a node refuses first if its memory or disk gets short: of those that grow, the largest (ADR 0148). Nobody is
-//! refused here for the queues of the Raft log, as its leader cuts them.
+//! Names the tenants that a node refuses first if its memory or disk gets short: of those that grow, the largest
+//! (decisions/tenants.md#a-shortage-falls-on-one-tenant). Nobody is refused here for the queues of the Raft log, as its leader cuts them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The messages and bytes of each tenant since its creation, for bills (ADR 0148). Each node counts its own in a *ledger*, and keeps the
-//! last known state of the other ledgers. So the sums survive restarts, and do not fall while a node is away.
+//! The messages and bytes of each tenant since its creation, for bills (decisions/tenants.md#a-shortage-falls-on-one-tenant). Each node counts its
+//! own in a *ledger*, and keeps the last known state of the other ledgers. So the sums survive restarts, and do not fall while a node is away.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,5 @@
-//! The ACL under which a session was last admitted. A stricter default refuses its client, and destroys nothing (ADR 0164).
+//! The ACL under which a session was last admitted. A stricter default refuses its client, and destroys nothing
+//! (decisions/access.md#a-stricter-default-destroys-nothing).
 
 use config::Zone;
 use serde::{Deserialize, Serialize};

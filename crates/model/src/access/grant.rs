@@ -12,7 +12,7 @@ use super::{AclSubject, Approval, Attributes, Operation, Verdict};
 pub struct Grant {
     /// The client may do everything.
     pub is_superuser: bool,
-    /// The tenant that the login has chosen. A restored session has it only in its client id (ADR 0133).
+    /// The tenant that the login has chosen. A restored session has it only in its client id (decisions/tenants.md#a-tenant-is-a-prefix).
     pub tenant: Option<Arc<str>>,
     /// True if a client without a tenant may use the topics of tenants.
     pub is_platform: bool,

@@ -66,7 +66,7 @@ pub fn is_checked_at_subscribe(filter: ParsedFilter<'_>, zone: &config::Zone) ->
     zone.acl_read_check != ReadCheck::Delivery || matches!(filter, ParsedFilter::Exclusive(_))
 }
 
-/// Selects the rules that deny the topic or filter of a check (ADR 0163).
+/// Selects the rules that deny the topic or filter of a check (decisions/access.md#the-acl-at-delivery).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denials<'a> {
     /// The rules that cover it wholly.

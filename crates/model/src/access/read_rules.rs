@@ -1,5 +1,5 @@
 //! The rules that decide which messages one client may receive, collected from all ACL sources and with their placeholders
-//! filled in. A check takes no lock and allocates no memory (ADR 0094).
+//! filled in. A check takes no lock and allocates no memory (decisions/access.md#the-acl-at-delivery).
 
 use consensus::codec::{self, Raw};
 

@@ -1,5 +1,6 @@
-//! The part of a [`Grant`] by which the ACL decides, as an offer and a stored session log carry it (ADR 0116). The order of the fields
-//! and variants is a stored format, also in the types that this file imports.
+//! The part of a [`Grant`] by which the ACL decides, as an offer and a stored session log carry it
+//! (decisions/sessions.md#sessions-move-without-their-clients). The order of the fields and variants is a stored format, also in the types that this
+//! file imports.
 
 use consensus::codec;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! The rule by which collections free unused capacity after a load peak (ADR 0054).
+//! The rule by which collections free unused capacity after a load peak (decisions/memory.md#memory-returns-after-a-peak).
 #![allow(clippy::disallowed_types, reason = "the driver has hash tables of std, and nothing iterates them here")]
 
 use std::collections::{BinaryHeap, HashMap, HashSet, VecDeque};

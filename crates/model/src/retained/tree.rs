@@ -1,4 +1,4 @@
-//! The retained topics as a tree (ADR 0138). There is no index: the topics below `a` are the range from `a/` to `a0`.
+//! The retained topics as a tree (decisions/management.md#the-topic-tree). There is no index: the topics below `a` are the range from `a/` to `a0`.
 
 use std::ops::Bound;
 

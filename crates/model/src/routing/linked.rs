@@ -1,4 +1,4 @@
-//! The broker's part of cluster links (ADR 0044). The link of another cluster is an ordinary client with a known prefix in
+//! The broker's part of cluster links (decisions/rules.md#cluster-links). The link of another cluster is an ordinary client with a known prefix in
 //! its client id. A client that imitates the prefix gains nothing.
 
 use std::sync::Arc;

@@ -173,7 +173,7 @@ const _: () = {
     assert!(INHERIT_MS < INHERIT_ANYWHERE_MS, "the leader takes over first");
 };
 
-// Full queues (ADR 0167).
+// Full queues (decisions/memory.md#why-a-full-queue-holds-its-publishers).
 
 /// Time after which a queue stops holding its publishers back, if its consumer has acknowledged nothing meanwhile.
 pub const GIVE_WAY_MS: u64 = 3_600_000;
@@ -200,6 +200,6 @@ pub const GROWTH_HALF_LIFE_MS: u64 = 1_000;
 pub const EFFECT_MS: u64 = 5_000;
 /// Number of filters that add one millisecond to the pause between two lists of admission weights.
 pub const WEIGHTS_PER_MS: u64 = 100;
-/// The expiry in seconds of a session whose client a stricter default may have refused (ADR 0164). The odd second tells it from
-/// the expiry of a zone.
+/// The expiry in seconds of a session whose client a stricter default may have refused (decisions/access.md#a-stricter-default-destroys-nothing). The
+/// odd second tells it from the expiry of a zone.
 pub const HELD_SECS: u32 = 30 * 86_400 + 1;

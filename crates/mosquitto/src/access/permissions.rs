@@ -73,7 +73,7 @@ pub(super) fn convert(conf: &Conf, providers: &Providers, now: Epoch, out: &mut 
     out.files.insert(FILE.to_owned(), NewFile { bytes: text.into_bytes(), is_secret: false });
     out.set("acl_file", format!("etc/{FILE}"), None);
     if acls > 0 {
-        // A back end in front of the file would deny each delivery that the file allows (ADR 0094).
+        // A back end in front of the file would deny each delivery that the file allows (decisions/access.md#the-acl-at-delivery).
         out.set("acl_order", "mnesia, file", None);
     }
 }

@@ -1,5 +1,5 @@
-//! Revocation lists from the addresses in verified client certificates (ADR 0128). Handshakes ask this cache for lists, and a
-//! task of the node downloads them. Nothing here waits for the network.
+//! Revocation lists from the addresses in verified client certificates (decisions/speed.md#client-certificates-and-revocation). Handshakes ask this
+//! cache for lists, and a task of the node downloads them. Nothing here waits for the network.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

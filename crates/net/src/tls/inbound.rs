@@ -1,5 +1,5 @@
 //! TLS with a client on a non-blocking socket. The ClientHello decides whether rustls or OpenSSL serves the client
-//! (docs/dev/adr/0028). The libraries do no I/O; this module owns the socket and the buffers. An idle client has no buffer.
+//! (docs/dev/decisions/speed.md#tls-by-rustls-and-openssl). The libraries do no I/O; this module owns the socket and the buffers. An idle client has no buffer.
 
 mod by_openssl;
 mod by_rustls;

@@ -123,7 +123,7 @@ pub enum ServerTls {
     Datagram(SslContext),
 }
 
-/// The TLS configuration of a listener for both libraries, rustls and OpenSSL (docs/dev/adr/0028).
+/// The TLS configuration of a listener for both libraries, rustls and OpenSSL (docs/dev/decisions/speed.md#tls-by-rustls-and-openssl).
 pub struct StreamTls {
     /// `None` if rustls cannot serve any client with these settings or keys.
     pub rustls: Option<Arc<rustls::ServerConfig>>,

@@ -1,4 +1,4 @@
-//! The configuration of OpenSSL for a listener, for the clients that rustls cannot serve: see docs/dev/adr/0028.
+//! The configuration of OpenSSL for a listener, for the clients that rustls cannot serve: see docs/dev/decisions/speed.md#tls-by-rustls-and-openssl.
 
 use std::sync::Arc;
 

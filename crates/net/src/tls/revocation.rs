@@ -1,4 +1,4 @@
-//! Looks certificates up in revocation lists (ADR 0150).
+//! Looks certificates up in revocation lists (decisions/speed.md#client-certificates-and-revocation).
 //!
 //! OpenSSL decides whether the lists cover a certificate: by their signature, dates and scope. That reads a whole list. So its verdict is
 //! kept for all certificates of the same issuer and scope, and a handshake only searches for a serial number.

@@ -1,5 +1,5 @@
-//! Turns the frames of a client into a stream of bytes, inside the buffer that they were read into (RFC 6455 §5, ADR 0052).
-//! tungstenite parses the headers. Only control frames and compressed messages are collected.
+//! Turns the frames of a client into a stream of bytes, inside the buffer that they were read into (RFC 6455 §5,
+//! decisions/speed.md#websocket-and-tls-without-copies). tungstenite parses the headers. Only control frames and compressed messages are collected.
 
 use std::io::{self, Cursor};
 use std::ops::Range;

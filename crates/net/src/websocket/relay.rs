@@ -1,4 +1,4 @@
-//! The address of a WebSocket client for which a proxy or a web page has connected (ADR 0165).
+//! The address of a WebSocket client for which a proxy or a web page has connected (decisions/management.md#the-first-password).
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 

@@ -1,5 +1,5 @@
 //! The problems of a node: its active alarms that affect clients or data. `/ready`, `cluster status`, `cluster doctor`, the dashboard and
-//! the metrics all read this one list (ADR 0026). A new condition needs an alarm and a row here.
+//! the metrics all read this one list (decisions/cluster.md#one-list-of-problems). A new condition needs an alarm and a row here.
 
 use std::sync::Arc;
 

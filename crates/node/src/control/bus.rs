@@ -187,7 +187,7 @@ async fn exchange(
     end.map(|(peer, rest)| PeerConnection { peer, address, wire: wire.into_wire(), rest })
 }
 
-/// Starts TLS on a plain connection, with a key that lives as long as this process (ADR 0160).
+/// Starts TLS on a plain connection, with a key that lives as long as this process (decisions/cluster.md#encrypted-links).
 fn start_tls(wire: Wire, is_server: bool) -> Result<Wire, Cause> {
     static CONFIGS: LazyLock<Option<(Arc<rustls::ServerConfig>, Arc<rustls::ClientConfig>)>> = LazyLock::new(|| {
         tls::self_made_configs().inspect_err(|error| tracing::error!(%error, "TLS between nodes cannot be used")).ok()

@@ -139,7 +139,7 @@ async fn handshake_outgoing(
     purpose: ConnectionPurpose,
     clock: &Clock,
 ) -> Result<PeerConnection, Cause> {
-    // Data lanes carry no secret of the cluster, and TLS would cost their messages over a tenth more (ADR 0160).
+    // Data lanes carry no secret of the cluster, and TLS would cost their messages over a tenth more (decisions/cluster.md#encrypted-links).
     if matches!(purpose, ConnectionPurpose::Data(_) | ConnectionPurpose::Reverse(_)) {
         local.capabilities &= !ENCRYPTS;
     }

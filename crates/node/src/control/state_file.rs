@@ -1,5 +1,5 @@
 //! The membership state on disk: the identity of this node, its cluster and the members. The file has a checksum and a
-//! second copy, so that one damaged or missing file loses nothing (ADR 0025).
+//! second copy, so that one damaged or missing file loses nothing (decisions/cluster.md#replaced-nodes).
 
 use std::hash::Hasher;
 use std::io::{self, Write};

@@ -1,4 +1,4 @@
-//! The parts of a node that a backup reads, and the pause after a restore (ADR 0194).
+//! The parts of a node that a backup reads, and the pause after a restore (decisions/replication.md#a-backup-follows-the-journals).
 
 use std::io;
 

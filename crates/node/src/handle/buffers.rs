@@ -1,4 +1,4 @@
-//! Access to the sink buffers in the Raft log, for the features that deliver their records (ADR 0043).
+//! Access to the sink buffers in the Raft log, for the features that deliver their records (decisions/rules.md#buffers-in-the-raft-log).
 
 use broker::replica::{BufferAnswer, BufferQuery};
 use futures_channel::oneshot;

@@ -1,4 +1,4 @@
-//! Sessions for the clients of gateways (ADR 0055).
+//! Sessions for the clients of gateways (decisions/gateways.md#gateways-are-clients-of-the-node).
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! The step of a start that moves the sessions of stored session logs into the Raft log. A session stays in its log until that
-//! is committed, so a crash loses none (ADR 0186).
+//! is committed, so a crash loses none (decisions/replication.md#one-durable-engine).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

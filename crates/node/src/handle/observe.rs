@@ -30,7 +30,7 @@ impl Node {
     }
 }
 
-/// A subscriber without a session (ADR 0041): no ACL, no mailbox and no retained messages. Dropping it unsubscribes.
+/// A subscriber without a session (decisions/rules.md#bridges-and-sources): no ACL, no mailbox and no retained messages. Dropping it unsubscribes.
 #[must_use]
 pub struct Subscriber<O: Observer>(ObserverHandle<O>);
 

@@ -1,4 +1,4 @@
-//! The records that all nodes replicate (ADR 0076).
+//! The records that all nodes replicate (decisions/structure.md#features-own-their-records).
 
 use std::ops::Bound;
 use std::sync::{Arc, LazyLock};

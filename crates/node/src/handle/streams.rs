@@ -1,4 +1,5 @@
-//! The calls of the feature that serves streams and declared queues (ADR 0155). It asks the Raft log through [`Node::sink_buffers`].
+//! The calls of the feature that serves streams and declared queues (decisions/streams.md#a-stream-is-a-session-without-a-client). It asks the Raft
+//! log through [`Node::sink_buffers`].
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The usage and the limits of tenants on this node (ADR 0134).
+//! The usage and the limits of tenants on this node (decisions/tenants.md#usage-and-limits).
 
 use std::collections::BTreeMap;
 use std::ops::Range;

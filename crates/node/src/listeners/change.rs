@@ -1,4 +1,4 @@
-//! New settings for the listeners of a running node, in two steps (ADR 0048).
+//! New settings for the listeners of a running node, in two steps (decisions/management.md#changes-in-two-phases).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

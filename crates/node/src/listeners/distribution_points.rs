@@ -1,4 +1,4 @@
-//! Downloads the revocation lists that verified client certificates name (ADR 0128).
+//! Downloads the revocation lists that verified client certificates name (decisions/speed.md#client-certificates-and-revocation).
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! MQTT over QUIC: one connection with one stream of the client, ALPN `mqtt` (ADR 0005).
+//! MQTT over QUIC: one connection with one stream of the client, ALPN `mqtt` (decisions/speed.md#quic).
 //!
 //! QUIC runs on threads of its own. A pipe in memory connects each client's stream to a shard, which serves it like any other client.
 //! The limits of the pipe and the flow control of QUIC provide back-pressure in both directions.

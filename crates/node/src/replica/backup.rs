@@ -1,4 +1,5 @@
-//! The journals in a backup (ADR 0194). A [`JournalTap`] reads one while it is written, and [`RestoredJournals`] writes them again.
+//! The journals in a backup (decisions/replication.md#a-backup-follows-the-journals). A [`JournalTap`] reads one while it is written, and
+//! [`RestoredJournals`] writes them again.
 //!
 //! The later records of a journal are one stream of bytes. Each has its address in eight bytes, its length in four, and its body.
 

@@ -1,5 +1,6 @@
-//! The journals of the node's replicas in `data/replica` (ADR 0033, 0091). Each journal has a thread that appends to it. One more
-//! thread writes all checkpoints and compacts, and one reads, so that no thread waits for the others.
+//! The journals of the node's replicas in `data/replica` (decisions/replication.md#queued-messages-stay-in-the-journal,
+//! decisions/replication.md#the-division-and-its-journals). Each journal has a thread that appends to it. One more thread writes all checkpoints and
+//! compacts, and one reads, so that no thread waits for the others.
 
 mod checkpoints;
 mod conversion;

@@ -1,5 +1,5 @@
-//! The thread on which the replica runs its long turns (processing steps, ADR 0061). The replica moves there and back, so
-//! only one thread has it at a time. A short turn stays on shard 0, because the two wake-ups would cost more than the turn.
+//! The thread on which the replica runs its long turns (processing steps, decisions/replication.md#crowds-of-absent-sessions). The replica moves
+//! there and back, so only one thread has it at a time. A short turn stays on shard 0, because the two wake-ups would cost more than the turn.
 //! Twelve groups also run here under load, and spread their turns over more threads (`pool.rs`).
 
 use std::io;

@@ -1,6 +1,6 @@
-//! Limits the bytes of bulk transfers (reads of large messages, and long outputs) in each event loop iteration (ADR 0050).
-//! These transfers are split into short steps, so that small messages are served in between and a payload is written while
-//! it is still in the CPU cache.
+//! Limits the bytes of bulk transfers (reads of large messages, and long outputs) in each event loop iteration
+//! (decisions/speed.md#large-payloads-are-read-in-place). These transfers are split into short steps, so that small messages are served in between
+//! and a payload is written while it is still in the CPU cache.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,6 +1,7 @@
-//! Coalescing of wake-ups (ADR 0022). A wake-up costs half as much as the message that causes it. So a shard whose core is nearly
-//! full of single messages from many clients sleeps briefly between loop iterations, and then handles several messages at once.
-//! A commit round costs far more than a wake-up, so the requests of many quiet clients share rounds at any load (ADR 0092).
+//! Coalescing of wake-ups (decisions/speed.md#fewer-wake-ups-and-system-calls). A wake-up costs half as much as the message that causes it. So a
+//! shard whose core is nearly full of single messages from many clients sleeps briefly between loop iterations, and then handles several messages at once.
+//! A commit round costs far more than a wake-up, so the requests of many quiet clients share rounds at any load
+//! (decisions/replication.md#why-there-is-one-commit-round).
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The times at which the requests of many quiet clients leave for the Raft log, so that they share a commit round (ADR 0125, 0152).
-//! [`super::coalescing`] decides whether the clients are quiet.
+//! The times at which the requests of many quiet clients leave for the Raft log, so that they share a commit round
+//! (decisions/replication.md#why-there-is-one-commit-round). [`super::coalescing`] decides whether the clients are quiet.
 
 use std::time::{Duration, Instant};
 

@@ -207,7 +207,7 @@ fn check_node_state(connect: &Connect<'_>, shared: &SharedNodeState) -> Result<(
     Ok(())
 }
 
-/// Puts the prefix of a tenant before the client id and the mountpoint of an accepted login (ADR 0133).
+/// Puts the prefix of a tenant before the client id and the mountpoint of an accepted login (decisions/tenants.md#a-tenant-is-a-prefix).
 #[cold]
 fn enter_tenant(
     name: &str,

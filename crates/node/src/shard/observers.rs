@@ -1,4 +1,4 @@
-//! The observers of one shard (ADR 0037).
+//! The observers of one shard (decisions/structure.md#events-and-the-handle).
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -46,7 +46,7 @@ pub trait Observer: Any + Send {
         false
     }
 
-    /// Makes a message wait for a check by another process (ADR 0040). Requires selecting
+    /// Makes a message wait for a check by another process (decisions/rules.md#hook-servers). Requires selecting
     /// [`Event::Publishing`]. The first observer that returns a review decides. Also called for wills and the messages of
     /// [`crate::Publisher::publish`].
     fn review(
@@ -68,7 +68,7 @@ pub trait Observer: Any + Send {
         None
     }
 
-    /// True if the observer produces records for buffers that hold publishers back (ADR 0043). Read whenever the selector is
+    /// True if the observer produces records for buffers that hold publishers back (decisions/rules.md#buffers-in-the-raft-log). Read whenever the selector is
     /// read.
     fn has_buffers(&self) -> bool {
         false

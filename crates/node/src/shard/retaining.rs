@@ -1,5 +1,6 @@
 //! Batches the disk writes of a shard's retained messages: one wake-up of the disk thread and one answer per loop iteration. The
-//! messages of many quiet clients also share their syncs, in rounds on a grid of the wall clock (ADR 0169).
+//! messages of many quiet clients also share their syncs, in rounds on a grid of the wall clock
+//! (decisions/sessions.md#receipts-for-retained-messages-and-access-changes).
 
 use broker::Ticket;
 use mqtt::{Epoch, Now, Reason};

@@ -1,4 +1,4 @@
-//! The messages of a shard's clients that wait for a review, that is, a check by an external hook (ADR 0040).
+//! The messages of a shard's clients that wait for a review, that is, a check by an external hook (decisions/rules.md#hook-servers).
 
 use std::collections::{BTreeMap, VecDeque};
 

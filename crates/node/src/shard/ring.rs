@@ -1,4 +1,4 @@
-//! Reads from, or writes to, many sockets in one system call, by io_uring (ADR 0022).
+//! Reads from, or writes to, many sockets in one system call, by io_uring (decisions/speed.md#fewer-wake-ups-and-system-calls).
 //!
 //! No operation waits, so the kernel has finished with sockets and buffers when the call returns. epoll still tells which
 //! sockets are ready. A failed operation counts as 0 bytes, and the caller repeats it with a plain system call. The kernel

@@ -1,5 +1,5 @@
-//! The timer that ends a long wait of a shard (ADR 0052). With a poll timeout, the kernel would start and cancel a timer for
-//! each poll. This timer instead keeps running while messages wake the shard.
+//! The timer that ends a long wait of a shard (decisions/speed.md#fewer-wake-ups-and-system-calls). With a poll timeout, the kernel would start and
+//! cancel a timer for each poll. This timer instead keeps running while messages wake the shard.
 #![allow(unsafe_code, reason = "the standard library has no timerfd")]
 
 use std::io;

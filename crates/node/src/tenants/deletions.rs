@@ -1,5 +1,5 @@
 //! The deletions of tenants. One that a node has missed leaves wills and delayed messages there, which must not reach the next tenant
-//! of that name (ADR 0148).
+//! of that name (decisions/tenants.md#a-shortage-falls-on-one-tenant).
 
 use std::sync::Arc;
 

@@ -229,7 +229,7 @@ impl TenantMeter {
         self.lacks_disk.store(lacks_disk, Relaxed);
     }
 
-    /// True if the tenant gets no further messages, and only a [`Reserve`] of subscriptions and sessions (ADR 0148).
+    /// True if the tenant gets no further messages, and only a [`Reserve`] of subscriptions and sessions (decisions/tenants.md#a-shortage-falls-on-one-tenant).
     #[inline]
     pub(crate) fn refuses_growth(&self, is_memory_short: bool) -> bool {
         self.is_full.load(Relaxed)

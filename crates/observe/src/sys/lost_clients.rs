@@ -1,5 +1,5 @@
-//! The `disconnected` events of the clients of a failed node (ADR 0036). Every peer has their ids from the session registry.
-//! The Raft leader publishes the events, because there is only one leader, and none on the smaller side of a network split.
+//! The `disconnected` events of the clients of a failed node (decisions/sessions.md#copies-of-wills-and-delayed-messages). Every peer has their ids
+//! from the session registry. The Raft leader publishes the events, because there is only one leader, and none on the smaller side of a network split.
 
 use std::sync::Arc;
 use std::time::Duration;

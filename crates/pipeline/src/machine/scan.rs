@@ -1,5 +1,5 @@
 //! The look-ahead scan: if nothing else shows whether the receiver works, the records behind a failing record are sent one
-//! by one (ADR 0146).
+//! by one (decisions/rules.md#bad-records).
 //!
 //! A scan ends with its first delivery, and then the failing record is repeated. So at most one record overtakes a good one when
 //! an outage ends during a scan.

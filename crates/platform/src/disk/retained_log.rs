@@ -1,5 +1,5 @@
-//! The write-ahead log of retained messages (ADR 0053). The disk thread appends each change to this log. A *checkpoint*
-//! copies the changed records from memory to the record store, and then deletes their part of the log.
+//! The write-ahead log of retained messages (decisions/sessions.md#retained-messages-go-to-a-log-first). The disk thread appends each change to this
+//! log. A *checkpoint* copies the changed records from memory to the record store, and then deletes their part of the log.
 //!
 //! There is no list of changed records. Only the oldest timestamp of the changes is kept: all records with that or a later
 //! timestamp count as changed.

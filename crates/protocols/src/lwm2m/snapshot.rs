@@ -1,5 +1,5 @@
 //! The body of a stored registration: a format version byte, and a CBOR array. Waiting commands follow as a second array,
-//! which release 0.6 does not read (ADR 0184).
+//! which release 0.6 does not read (decisions/gateways.md#lwm2m-registrations).
 
 use std::net::{IpAddr, SocketAddr};
 use std::num::{NonZeroU32, NonZeroU64};

@@ -1,4 +1,4 @@
-//! The contract between the LwM2M machine and the store of registrations, which all nodes share (ADR 0071).
+//! The contract between the LwM2M machine and the store of registrations, which all nodes share (decisions/gateways.md#lwm2m-registrations).
 
 use std::hash::Hasher;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! The sleep of a device (§6.14): its time limit, and the stored data with which another node can resume it (ADR 0070).
+//! The sleep of a device (§6.14): its time limit, and the stored data with which another node can resume it (decisions/gateways.md#devices-that-return).
 
 use super::io::DeviceIo;
 use super::packet::{Field, Flags};

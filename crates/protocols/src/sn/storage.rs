@@ -1,4 +1,4 @@
-//! Writes the topic ids of persistent sessions to disk (ADR 0057). A device learns an id only after that write.
+//! Writes the topic ids of persistent sessions to disk (decisions/gateways.md#topic-ids-of-mqtt-sn). A device learns an id only after that write.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The topic ids of one session (§6.5), and their record (ADR 0057). An id keeps its topic until the session ends.
+//! The topic ids of one session (§6.5), and their record (decisions/gateways.md#topic-ids-of-mqtt-sn). An id keeps its topic until the session ends.
 
 use std::hash::BuildHasher;
 

@@ -1,4 +1,4 @@
-//! Verifies that a device receives at its address (ADR 0070). Until then, the amplification limit of its network applies.
+//! Verifies that a device receives at its address (decisions/gateways.md#forged-addresses). Until then, the amplification limit of its network applies.
 //!
 //! The proof is an answer to a REGISTER or a QoS 1 message with a random message id, which a spoofer cannot know.
 

@@ -1,4 +1,4 @@
-//! The messages of a persistent session that arrive before the client has subscribed again (ADR 0070). A client would
+//! The messages of a persistent session that arrive before the client has subscribed again (decisions/gateways.md#devices-that-return). A client would
 //! discard a MESSAGE for a subscription that it does not know. The broker keeps the QoS 1 messages in flight meanwhile.
 
 use std::collections::VecDeque;

@@ -1,4 +1,4 @@
-//! Queries about buffers that a guest forwards to its upstream, which reads the records for it (ADR 0087).
+//! Queries about buffers that a guest forwards to its upstream, which reads the records for it (decisions/replication.md#twelve-session-groups).
 
 use consensus::codec::{self, Raw};
 use consensus::{Bytes, NodeKey, Now};

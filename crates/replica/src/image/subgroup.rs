@@ -1,4 +1,4 @@
-//! The images of the twelve subgroups, made from the last state of the undivided group (ADR 0087).
+//! The images of the twelve subgroups, made from the last state of the undivided group (decisions/replication.md#twelve-session-groups).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The messages that were in transit between the session groups of an imported history (ADR 0112).
+//! The messages that were in transit between the session groups of an imported history (decisions/replication.md#a-replaced-history-is-imported).
 
 use std::collections::BTreeMap;
 

@@ -134,7 +134,7 @@ impl Replica {
         let is_behind =
             self.behind.is_some_and(|(_, since)| self.mode != ReplicaMode::Ready || now.at >= since + BEHIND_MS);
         let has_no_state = self.remote.guest.as_ref().map_or(self.group.applied_index() == 0, |it| it.routes.is_none());
-        // The others may have taken subscriptions while this node was down (ADR 0142).
+        // The others may have taken subscriptions while this node was down (decisions/replication.md#a-node-with-outdated-routes-waits).
         let may_be_outdated = !has_caught_up && !self.session_group.is_subgroup() && self.totals().sessions > 0;
         let is_partial =
             has_no_state || may_be_outdated || self.group.has_unapplied_salvage() || self.group.lacks_lost_entries();

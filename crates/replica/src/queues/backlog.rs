@@ -110,7 +110,7 @@ impl Block {
 }
 
 /// Deduplicates recent blocks by a hash of their bytes. A burst of broadcasts then takes under 2 bytes per message and queue
-/// (ADR 0060).
+/// (decisions/replication.md#crowds-of-absent-sessions).
 #[derive(Default)]
 pub(crate) struct BlockPool(HashMap<u64, Weak<Vec<u8>>, FixedState>);
 

@@ -1,4 +1,5 @@
-//! The size that the limit `auto` stands for. The leader derives it from the smallest disk, and the Raft log has it (ADR 0168).
+//! The size that the limit `auto` stands for. The leader derives it from the smallest disk, and the Raft log has it
+//! (decisions/memory.md#the-default-size-of-a-queue).
 
 use config::AUTO_BYTES;
 use serde::{Deserialize, Serialize};

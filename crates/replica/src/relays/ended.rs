@@ -1,5 +1,5 @@
 //! The subscriptions that have recently ended in a subgroup. A message may still be in the relay queue of another subgroup when a
-//! subscription ends. The session has to get that message if it was acknowledged before the end (ADR 0090).
+//! subscription ends. The session has to get that message if it was acknowledged before the end (decisions/replication.md#relay-queues).
 
 use std::collections::VecDeque;
 

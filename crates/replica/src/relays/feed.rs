@@ -1,5 +1,5 @@
 //! The leader of a session group offers the first items of its relay queues to one of its shards, which proposes them to their
-//! targets (ADR 0090). Each offer begins at the head of its queue, so a lost or repeated offer leaves no gap.
+//! targets (decisions/replication.md#relay-queues). Each offer begins at the head of its queue, so a lost or repeated offer leaves no gap.
 
 use consensus::Now;
 use model::timing::replica::{LAG_MS, RELAY_RETRY_MS};

@@ -1,5 +1,5 @@
-//! Messages that one session group keeps for another, until that group has them exactly once (ADR 0090). This file has the
-//! requests and the stored forms. `sessions/relays.rs` is the source, `sessions/relayed.rs` the target, and `relay_feed.rs`
+//! Messages that one session group keeps for another, until that group has them exactly once (decisions/replication.md#relay-queues). This file has the
+//! requests and the stored forms. `sessions/relays.rs` is the source, `sessions/relayed.rs` the target, and `relays/feed.rs`
 //! hands the messages to the shard that proposes them.
 
 use std::collections::{BTreeMap, VecDeque};

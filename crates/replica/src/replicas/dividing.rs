@@ -1,4 +1,4 @@
-//! The steps of one node in the division (ADR 0087).
+//! The steps of one node in the division (decisions/replication.md#twelve-session-groups).
 //!
 //! 1. The undivided group applies `Begin`. The shards sort their next requests into the subgroups, and those batches wait here.
 //! 2. Each node proposes `Closed` behind the last requests of its shards. The leader then proposes `End`.

@@ -1,5 +1,6 @@
 //! Measures how much new messages have made the queues of a node grow during a shortage. Only this growth lets a leader drop
-//! messages (ADR 0096), because the use of memory or disk also rises with a start, a snapshot or another program.
+//! messages (decisions/memory.md#only-new-messages-displace-old-ones), because the use of memory or disk also rises with a start, a snapshot or
+//! another program.
 
 use consensus::{Capacity, Machine, StateSize};
 use model::SessionGroup;

@@ -1,4 +1,4 @@
-//! Tells each participant which filters hold publishers back in any session group of this node (ADR 0167).
+//! Tells each participant which filters hold publishers back in any session group of this node (decisions/memory.md#why-a-full-queue-holds-its-publishers).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

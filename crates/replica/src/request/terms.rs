@@ -89,7 +89,7 @@ pub struct ConnectionFacts<'a> {
 }
 
 /// A suffix of [`ConnectionFacts::listener`]. A session survives a change of its mountpoint only if the listener is the same.
-/// The comparison includes this suffix (ADR 0103).
+/// The comparison includes this suffix (decisions/access.md#resumed-sessions).
 pub const GRANTED_MOUNT_MARK: char = ' ';
 
 impl<'a> From<&ConnectionFacts<'a>> for OwnerIdentity<'a> {

@@ -1,4 +1,4 @@
-//! The records of sink buffers, and the requests of the nodes that send the records to the sinks (ADR 0043).
+//! The records of sink buffers, and the requests of the nodes that send the records to the sinks (decisions/rules.md#buffers-in-the-raft-log).
 
 use std::iter::{from_fn, once};
 

@@ -1,5 +1,5 @@
-//! Backup copies of delayed messages (ADR 0036). The Raft log never publishes them: it only decides which node owns each
-//! message.
+//! Backup copies of delayed messages (decisions/sessions.md#copies-of-wills-and-delayed-messages). The Raft log never publishes them: it only decides
+//! which node owns each message.
 
 use std::collections::BTreeMap;
 

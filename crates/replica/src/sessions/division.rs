@@ -1,4 +1,4 @@
-//! The steps of the division in the state machine of the undivided group (ADR 0087).
+//! The steps of the division in the state machine of the undivided group (decisions/replication.md#twelve-session-groups).
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Shared groups are work queues (ADR 0035). A message waits with its group until a connected member has capacity, and returns
-//! there when the connection ends. Before state machine version 2 each message goes to the member that its publisher has picked.
+//! Shared groups are work queues (decisions/replication.md#shared-groups-are-work-queues). A message waits with its group until a connected member
+//! has capacity, and returns there when the connection ends. Before state machine version 2 each message goes to the member that its publisher has picked.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! The drops of queues with `mqueue_overflow = auto`, which otherwise hold their publishers back (ADR 0167).
+//! The drops of queues with `mqueue_overflow = auto`, which otherwise hold their publishers back (decisions/memory.md#why-a-full-queue-holds-its-publishers).
 
 use std::sync::Arc;
 

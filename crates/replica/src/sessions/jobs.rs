@@ -1,5 +1,6 @@
-//! The jobs of declared queues, their failures and their dead letters (ADR 0155, 0180). A job whose delivery has failed is a *suspect*.
-//! After a pause it goes to another worker if there is one, and only while that has no other job. So a further failure is certainly its own.
+//! The jobs of declared queues, their failures and their dead letters (decisions/streams.md#a-stream-is-a-session-without-a-client,
+//! decisions/streams.md#declared-queues). A job whose delivery has failed is a *suspect*. After a pause it goes to another worker if there is one,
+//! and only while that has no other job. So a further failure is certainly its own.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Merges a session from another Raft history into the session of this history (ADR 0034, 0064). [`Sessions::merge`] has the
-//! rule for each field. A session is imported at least twice, and its client may connect in between, so each rule is
+//! Merges a session from another Raft history into the session of this history (decisions/replication.md#a-replaced-history-is-imported).
+//! [`Sessions::merge`] has the rule for each field. A session is imported at least twice, and its client may connect in between, so each rule is
 //! idempotent.
 
 use consensus::{EntryInfo, JournaledBytes, NodeKey};

@@ -1,4 +1,4 @@
-//! The rules that keep denied messages out of the queues of absent sessions (ADR 0094). `replica/readers.rs` requests them.
+//! The rules that keep denied messages out of the queues of absent sessions (decisions/access.md#the-acl-at-delivery). `replica/readers.rs` requests them.
 
 use consensus::codec::{self, Raw};
 use model::access::{ReadRules, Verdict};

@@ -1,4 +1,4 @@
-//! A session group as the target of relayed messages (ADR 0090). It applies each item once, however often leaders propose it.
+//! A session group as the target of relayed messages (decisions/replication.md#relay-queues). It applies each item once, however often leaders propose it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A subgroup as the source of relayed messages (ADR 0090). It has a relay queue for each other subgroup. One more, its *own*
+//! A subgroup as the source of relayed messages (decisions/replication.md#relay-queues). It has a relay queue for each other subgroup. One more, its *own*
 //! relay queue, has the messages of shared groups for which the leader has yet to choose a subgroup.
 
 use consensus::codec::Raw;

@@ -1,8 +1,8 @@
 //! Decides when the messages that stay in flight move by a cycle of packet identifiers, see [`Queue::renumber_before`].
 //!
 //! The next messages then get the identifiers behind theirs. After a fork these are from the time before it, and the client may hold
-//! them from the other Raft history (ADR 0034). The step of a fork also makes messages look old. So version 4 is sparing in a
-//! history that has forked: it moves none until the identifiers are used up, and leaves the PUBRELs of an import.
+//! them from the other Raft history (decisions/replication.md#a-replaced-history-is-imported). The step of a fork also makes messages look old. So
+//! version 4 is sparing in a history that has forked: it moves none until the identifiers are used up, and leaves the PUBRELs of an import.
 
 use super::Sessions;
 use crate::queues::queue::Queue;

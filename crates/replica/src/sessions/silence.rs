@@ -1,5 +1,5 @@
 //! Sessions that a lost node may still serve behind a network split. Their expiry begins only when that node has learned of its
-//! loss, has ended, or is no longer a member (ADR 0114). Their wills do not wait for that.
+//! loss, has ended, or is no longer a member (decisions/sessions.md#sessions-of-a-silent-node-do-not-expire). Their wills do not wait for that.
 
 use consensus::{Machine, NodeKey};
 

@@ -1,4 +1,4 @@
-//! The blocks of streams, and the positions of their persistent readers (ADR 0155).
+//! The blocks of streams, and the positions of their persistent readers (decisions/streams.md#a-stream-is-a-session-without-a-client).
 
 use consensus::codec::Raw;
 use consensus::{Blob, JournaledBytes};

@@ -1,4 +1,4 @@
-//! Reports the steps of traced messages (ADR 0139). Every replica follows them, so that a new leader can go on, but only the
+//! Reports the steps of traced messages (decisions/management.md#message-traces). Every replica follows them, so that a new leader can go on, but only the
 //! author of an entry reports. Nothing here changes the replicated state or spends the work budget.
 
 use std::sync::Arc;

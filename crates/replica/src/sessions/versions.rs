@@ -2,23 +2,25 @@
 //! and of release 0.2. Version 2 adds the [`Extension`]s, windows, byte limits and work queues.
 //! Version 3 has the same state layout and only does more: it shortens queues, renumbers messages that stay in flight, gives
 //! offline sessions new limits and read rules, slices the fan-out of wills, releases sessions into memory, and queues ordered
-//! messages (ADR 0060 to 0062, 0094).
+//! messages (decisions/memory.md#a-shortage-falls-on-its-cause, decisions/sessions.md#a-will-has-one-time, decisions/access.md#the-acl-at-delivery).
 //!
 //! Version 4, of release 0.5, keeps that layout too.
-//! It relays a shared message without known members to a group whose routes the leader lacks (ADR 0113).
-//! It lets no session expire that a silent node may still serve, and takes the end time of its will from that node (ADR 0114).
-//! It queues the QoS 0 messages that come while a connection begins or ends (ADR 0115).
-//! After a fork, it renumbers messages in flight only when the packet identifiers are used up (ADR 0143).
+//! It relays a shared message without known members to a group whose routes the leader lacks (decisions/replication.md#a-node-with-outdated-routes-waits).
+//! It lets no session expire that a silent node may still serve, and takes the end time of its will from that node
+//! (decisions/sessions.md#sessions-of-a-silent-node-do-not-expire). It queues the QoS 0 messages that come while a connection begins or ends
+//! (decisions/replication.md#qos-0-bypasses-the-raft-log). After a fork, it renumbers messages in flight only when the packet identifiers are used up
+//! (decisions/sessions.md#late-input-in-a-split).
 //!
-//! Version 5, of release 0.6, adds streams and declared queues (ADR 0155). A leader writes no earlier one (ADR 0161).
+//! Version 5, of release 0.6, adds streams and declared queues (decisions/streams.md#a-stream-is-a-session-without-a-client). A leader writes no
+//! earlier one (decisions/cluster.md#machine-versions-and-downgrades).
 //!
-//! Version 6, of release 0.7, lets a queue with `auto` make room or give way, and marks the message after a drop (ADR 0167).
-//! It gives the size `auto` a value, and dates a new session by its CONNECT (ADR 0168).
-//! It checks the condition of a change to a stream or a declared queue (ADR 0176).
-//! It keeps a job with its queue until it is settled, gives it to the worker with the fewest, and lets it pause (ADR 0180).
-//! It lets a stream age whose positions a wrong clock has put into the future (ADR 0181).
-//! Release 0.6 must be able to read its checkpoints, and replays its entries as version 5. So a rule of version 6 sets
-//! `work.needs_new_version` when it changes the outcome.
+//! Version 6, of release 0.7, lets a queue with `auto` make room or give way, and marks the message after a drop
+//! (decisions/memory.md#why-a-full-queue-holds-its-publishers). It gives the size `auto` a value, and dates a new session by its CONNECT
+//! (decisions/memory.md#the-default-size-of-a-queue). It checks the condition of a change to a stream or a declared queue
+//! (decisions/streams.md#declarations-and-their-conditions). It keeps a job with its queue until it is settled, gives it to the worker with the
+//! fewest, and lets it pause (decisions/streams.md#declared-queues). It lets a stream age whose positions a wrong clock has put into the future
+//! (decisions/streams.md#a-position-is-a-time). Release 0.6 must be able to read its checkpoints, and replays its entries as version 5. So a rule of
+//! version 6 sets `work.needs_new_version` when it changes the outcome.
 
 use consensus::{JournaledBytes, NodeKey};
 

@@ -1,5 +1,5 @@
 //! Backup copies of the wills of clean sessions (`docs/dev/wills.md`). A running node publishes its wills itself. The Raft log
-//! publishes the wills of a lost node, and the wills of evicted clients (ADR 0062).
+//! publishes the wills of a lost node, and the wills of evicted clients (decisions/sessions.md#a-will-has-one-time).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -235,7 +235,7 @@ impl Sessions {
         self.wills.insert(key.into(), WillCopy { node, stamp, kept_in: self.at.index, due_at, message });
     }
 
-    /// Skips the next request if it has a will that a later connection of its client has overtaken (ADR 0118).
+    /// Skips the next request if it has a will that a later connection of its client has overtaken (decisions/sessions.md#the-order-of-connections-and-wills).
     pub(super) fn skip_overtaken_will(
         &mut self,
         from: NodeKey,

@@ -1,4 +1,5 @@
-//! Chooses the workers for the jobs of declared queues. From machine version 6 on, a job goes to the one with the fewest (ADR 0180).
+//! Chooses the workers for the jobs of declared queues. From machine version 6 on, a job goes to the one with the fewest
+//! (decisions/streams.md#declared-queues).
 
 use model::routing::groups::group_tag;
 use model::routing::subscription::Target;

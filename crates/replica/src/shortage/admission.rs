@@ -110,7 +110,8 @@ impl WeightLimits {
     }
 }
 
-/// The part of the free disk space that the uncommitted requests of one shard may take, in all groups together (ADR 0121).
+/// The part of the free disk space that the uncommitted requests of one shard may take, in all groups together
+/// (decisions/memory.md#uncommitted-messages-count-against-the-disk).
 #[derive(Clone, Debug)]
 pub struct DiskShare {
     /// Publishers get back-pressure above this number of bytes.

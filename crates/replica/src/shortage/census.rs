@@ -1,4 +1,5 @@
-//! Finds the tenant on which a shortage falls: the largest that grows, in all session groups of this node together (ADR 0148).
+//! Finds the tenant on which a shortage falls: the largest that grows, in all session groups of this node together
+//! (decisions/tenants.md#a-shortage-falls-on-one-tenant).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Watches the queues with `auto` that hold their publishers back (ADR 0167). Each replica tells its shards who else takes these
-//! messages. The leader lets a queue give way whose consumer has acknowledged nothing for an hour.
+//! Watches the queues with `auto` that hold their publishers back (decisions/memory.md#why-a-full-queue-holds-its-publishers). Each replica tells its
+//! shards who else takes these messages. The leader lets a queue give way whose consumer has acknowledged nothing for an hour.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

@@ -1,5 +1,6 @@
-//! The filters by which a shard decides whether a message waits, is refused or passes a full queue (ADR 0167). A mark is a prefix of
-//! the text in [`crate::notice::Notice::Refusing`], so guests and snapshots treat all marks alike.
+//! The filters by which a shard decides whether a message waits, is refused or passes a full queue
+//! (decisions/memory.md#why-a-full-queue-holds-its-publishers). A mark is a prefix of the text in [`crate::notice::Notice::Refusing`], so guests and
+//! snapshots treat all marks alike.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;

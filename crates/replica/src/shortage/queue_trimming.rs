@@ -1,7 +1,7 @@
 //! Relieves a shortage of disk or memory at the cost of the largest queues (`docs/dev/shortages.md`). A round goes through all queues
 //! twice. The first pass finds the *level*: the size to which queues must be cut to free a quarter. In the second pass the
 //! leader has them shortened, and each node records the large queues that remain. Its shards then refuse messages for those
-//! queues. With tenants, only the queues of the largest one that grows are cut (ADR 0148).
+//! queues. With tenants, only the queues of the largest one that grows are cut (decisions/tenants.md#a-shortage-falls-on-one-tenant).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

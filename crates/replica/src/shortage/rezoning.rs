@@ -1,5 +1,5 @@
-//! Updates offline sessions to the current limits and expiry of their zones (ADR 0061). Nodes may have different settings,
-//! so the node of the last connection decides. The upstream of a guest applies the guest's zones. The leader decides for a
+//! Updates offline sessions to the current limits and expiry of their zones (decisions/replication.md#crowds-of-absent-sessions). Nodes may have
+//! different settings, so the node of the last connection decides. The upstream of a guest applies the guest's zones. The leader decides for a
 //! node that is no longer a member. In the same pass the leader updates the read rules of all offline sessions.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! The view of operators into replicated queues (ADR 0137). It returns addresses in the journal, and proposes nothing.
+//! The view of operators into replicated queues (decisions/management.md#views-into-queues). It returns addresses in the journal, and proposes nothing.
 
 use std::borrow::Cow;
 use std::ops::Range;

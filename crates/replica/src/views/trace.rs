@@ -1,4 +1,4 @@
-//! The messages that a replica follows while a message trace runs (ADR 0139). They are no part of the replicated state.
+//! The messages that a replica follows while a message trace runs (decisions/management.md#message-traces). They are no part of the replicated state.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

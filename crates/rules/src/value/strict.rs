@@ -1,4 +1,4 @@
-//! Values that JSON cannot carry: missing ones, and bytes that are not UTF-8 (ADR 0171).
+//! Values that JSON cannot carry: missing ones, and bytes that are not UTF-8 (decisions/rules.md#strict-values-and-parameters).
 
 use std::borrow::Cow;
 

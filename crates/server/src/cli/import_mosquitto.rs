@@ -1,4 +1,5 @@
-//! `emqx import-mosquitto`: converts an installation of Mosquitto into this node (ADR 0093). Without `--yes` it only reports.
+//! `emqx import-mosquitto`: converts an installation of Mosquitto into this node (decisions/migration.md#mosquitto-is-converted-once). Without
+//! `--yes` it only reports.
 //!
 //! The crate `mosquitto` translates. This module checks the result in a trial installation, and writes all of it or nothing.
 

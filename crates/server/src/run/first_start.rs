@@ -1,4 +1,4 @@
-//! Recognises a node that starts without a member list, and may be the replacement for a lost member (ADR 0025).
+//! Recognises a node that starts without a member list, and may be the replacement for a lost member (decisions/cluster.md#replaced-nodes).
 
 use cluster::NodeName;
 use config::Settings;

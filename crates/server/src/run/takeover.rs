@@ -1,4 +1,4 @@
-//! Takes the data directory of EMQX 5 over, before the node serves anybody (ADR 0084).
+//! Takes the data directory of EMQX 5 over, before the node serves anybody (decisions/migration.md#the-data-of-emqx-5).
 //!
 //! Everything is checked before anything is stored, and the state file is written last. So a start that has failed is repeated
 //! whole, and a finished takeover never is. Both passes read the database in parts.

@@ -1,4 +1,5 @@
-//! Lets a backup copy a journal while it is written: first its files as they are at one moment, and then the later records (ADR 0194).
+//! Lets a backup copy a journal while it is written: first its files as they are at one moment, and then the later records
+//! (decisions/replication.md#a-backup-follows-the-journals).
 
 use std::fs;
 use std::io::{self, ErrorKind};

@@ -1,4 +1,4 @@
-//! `durable divide`: divides the replicated sessions into twelve groups, and waits for the end (ADR 0087).
+//! `durable divide`: divides the replicated sessions into twelve groups, and waits for the end (decisions/replication.md#twelve-session-groups).
 
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};

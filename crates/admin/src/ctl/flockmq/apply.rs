@@ -1,4 +1,4 @@
-//! `flockmq apply` and `flockmq dump` (ADR 0154).
+//! `flockmq apply` and `flockmq dump` (decisions/management.md#apply).
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

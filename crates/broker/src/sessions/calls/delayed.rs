@@ -1,4 +1,4 @@
-//! Calls for delayed messages, of which the Raft log gets copies (ADR 0036).
+//! Calls for delayed messages, of which the Raft log gets copies (decisions/sessions.md#copies-of-wills-and-delayed-messages).
 
 use config::SessionDurability;
 use model::Settings;

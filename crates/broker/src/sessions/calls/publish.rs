@@ -61,7 +61,7 @@ impl ShardSessions {
     }
 
     /// True if later messages of its client must not overtake a will. With QoS 0 it then goes through the Raft logs of
-    /// `groups` (ADR 0062).
+    /// `groups` (decisions/sessions.md#a-will-has-one-time).
     #[inline(always)]
     pub(crate) fn is_will_ordered(&self, will: &MessageRef<'_>, groups: SessionGroups) -> bool {
         will.qos > QoS::AtMostOnce || (!groups.is_empty() && self.outbox.can_order_through_log(will, groups))
@@ -156,7 +156,7 @@ impl ShardSessions {
     }
 
     /// Tracks a client's message for the Raft logs of `groups`. Returns true if it has QoS 0 and must go through them to stay in
-    /// order (ADR 0062). Also returns the groups for which the caller has to call `ShardSessions::hold_behind_relays`.
+    /// order (decisions/sessions.md#a-will-has-one-time). Also returns the groups for which the caller has to call `ShardSessions::hold_behind_relays`.
     #[inline(always)]
     pub(crate) fn track_logged_message(
         &mut self,

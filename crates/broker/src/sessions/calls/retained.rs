@@ -1,4 +1,4 @@
-//! A retained message is as safe as the sessions of its publisher's zone (ADR 0169).
+//! A retained message is as safe as the sessions of its publisher's zone (decisions/sessions.md#receipts-for-retained-messages-and-access-changes).
 
 use model::settings::Settings;
 use mqtt::{MessageRef, QoS};

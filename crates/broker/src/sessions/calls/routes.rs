@@ -1,6 +1,6 @@
-//! A QoS 2 message of a replicated session waits while the routes are not current (ADR 0113). Its packet identifier must be in
-//! one commit with all its deliveries, because a repeated PUBLISH delivers nothing. A broadcast waits in the same way while it
-//! does not fit (ADR 0123).
+//! A QoS 2 message of a replicated session waits while the routes are not current (decisions/replication.md#a-node-with-outdated-routes-waits). Its
+//! packet identifier must be in one commit with all its deliveries, because a repeated PUBLISH delivers nothing. A broadcast waits in the same way while it
+//! does not fit (decisions/memory.md#broadcasts-are-weighed-before-their-commit).
 
 use mqtt::Now;
 use replica::notice::ReplicaMode;

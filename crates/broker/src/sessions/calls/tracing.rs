@@ -1,4 +1,4 @@
-//! Steps of a message trace that a shard finds: refusals of the Raft log, and messages that end in a queue (ADR 0139).
+//! Steps of a message trace that a shard finds: refusals of the Raft log, and messages that end in a queue (decisions/management.md#message-traces).
 
 use model::{DropReason, QueueStep, QueueStepKind, SessionChange};
 use mqtt::{MessageRef, QoS};

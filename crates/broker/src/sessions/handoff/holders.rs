@@ -1,5 +1,5 @@
-//! The *holders* of a route are the persistent sessions that subscribe to its filter (ADR 0027). Messages are buffered for
-//! an unreachable node as long as one holder of their route may still exist there. Each node's control thread drives one
+//! The *holders* of a route are the persistent sessions that subscribe to its filter (decisions/sessions.md#messages-for-a-silent-node). Messages are
+//! buffered for an unreachable node as long as one holder of their route may still exist there. Each node's control thread drives one
 //! [`Holders`].
 //!
 //! Each node owns a table with an entry for each such session and for each of its subscriptions. Client ids and filters are

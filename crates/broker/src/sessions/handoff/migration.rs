@@ -18,7 +18,7 @@ const GIVE: u8 = 2;
 const SETTLED: u8 = 3;
 const LATE: u8 = 4;
 const ASK_FOR: u8 = 5;
-// The following kinds are sent only to nodes that have agreed to receive sessions (ADR 0045).
+// The following kinds are sent only to nodes that have agreed to receive sessions (decisions/sessions.md#sessions-move-without-their-clients).
 const OFFER: u8 = 6;
 const OFFER_DECLINED: u8 = 7;
 const WILL: u8 = 8;

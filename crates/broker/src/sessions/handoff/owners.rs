@@ -1,4 +1,4 @@
-//! The owners of the persistent sessions that a node keeps itself. Its peers decide by their copy while it is down (ADR 0120).
+//! The owners of the persistent sessions that a node keeps itself. Its peers decide by their copy while it is down (decisions/access.md#session-owners).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The wills that a shard has published while their clients may have been connected behind a network split (ADR 0062).
+//! The wills that a shard has published while their clients may have been connected behind a network split (decisions/sessions.md#false-wills).
 
 use std::collections::VecDeque;
 use std::hash::BuildHasher;

@@ -1,4 +1,4 @@
-//! Push: a session moves to another node while its client is absent (ADR 0045).
+//! Push: a session moves to another node while its client is absent (decisions/sessions.md#sessions-move-without-their-clients).
 //!
 //! The old node only *offers* the session. A recipient that takes the offer begins an ordinary handoff (`handoff.rs`), like one whose
 //! connection has closed meanwhile. So a session is untouched until a recipient asks for it.

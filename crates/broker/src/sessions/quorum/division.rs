@@ -1,4 +1,4 @@
-//! A shard changes from the undivided group to the twelve session groups, and back after a wipe (ADR 0087).
+//! A shard changes from the undivided group to the twelve session groups, and back after a wipe (decisions/replication.md#twelve-session-groups).
 //!
 //! 1. The shard closes its last batch for the undivided group. New requests go to the subgroups, where they wait for the division.
 //!    A publisher is not read while the undivided group has to confirm its messages.

@@ -1,5 +1,5 @@
-//! A full queue or buffer holds its publishers back (ADR 0167, 0185). Their messages wait here before the dispatch, while their
-//! connections are still read. A message that others take too passes a queue with `auto`, which drops its oldest for it.
+//! A full queue or buffer holds its publishers back (decisions/memory.md#why-a-full-queue-holds-its-publishers). Their messages wait here before the
+//! dispatch, while their connections are still read. A message that others take too passes a queue with `auto`, which drops its oldest for it.
 
 use model::timing::shard::{HOLD_CHECK_MS, HOLD_MS};
 use model::{ConnId, DropReason, Settings};

@@ -1,5 +1,5 @@
 //! A node without a quorum ends a connection before the other nodes can let its session expire. They may have removed this node, or
-//! a firewall may make it look ended (ADR 0118).
+//! a firewall may make it look ended (decisions/sessions.md#the-order-of-connections-and-wills).
 
 use model::ConnectionEndCause;
 use mqtt::{Now, Reason};

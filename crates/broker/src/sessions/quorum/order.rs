@@ -1,4 +1,4 @@
-//! QoS 0 messages bypass the Raft log, but must not overtake the earlier messages or the will of their publisher (ADR 0062).
+//! QoS 0 messages bypass the Raft log, but must not overtake the earlier messages or the will of their publisher (decisions/sessions.md#a-will-has-one-time).
 
 use std::sync::Arc;
 
@@ -190,7 +190,7 @@ impl RaftOutbox {
 
 impl PublishedWills {
     /// To be called when a claim ends before a group has applied the client's will. That may then come behind the next announcement, so
-    /// the client is told when it has come (ADR 0149).
+    /// the client is told when it has come (decisions/sessions.md#the-order-of-connections-and-wills).
     pub(super) fn await_late_will(
         &mut self,
         group: SessionGroup,

@@ -1,4 +1,4 @@
-//! The delayed PINGRESP that a waking client of a gateway relies on (ADR 0055).
+//! The delayed PINGRESP that a waking client of a gateway relies on (decisions/gateways.md#gateways-are-clients-of-the-node).
 
 use mqtt::Now;
 use mqtt::packet::Packet;

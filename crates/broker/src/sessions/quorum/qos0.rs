@@ -1,5 +1,5 @@
 //! A replicated session gets QoS 0 directly while its client is connected, and through the Raft log otherwise. Publishers learn
-//! of a change with a delay, so both paths stay open for a moment, and one side removes the duplicates (ADR 0115).
+//! of a change with a delay, so both paths stay open for a moment, and one side removes the duplicates (decisions/replication.md#qos-0-bypasses-the-raft-log).
 //!
 //! | file | task |
 //! |---|---|

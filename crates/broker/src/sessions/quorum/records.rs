@@ -1,4 +1,4 @@
-//! Writes the records of observers to the Raft log. The acknowledgement of their message waits for that write (ADR 0043).
+//! Writes the records of observers to the Raft log. The acknowledgement of their message waits for that write (decisions/rules.md#buffers-in-the-raft-log).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Keeps the messages of a replicated publisher in order (ADR 0090). Its QoS 2 messages reach other session groups through relay
+//! Keeps the messages of a replicated publisher in order (decisions/replication.md#relay-queues). Its QoS 2 messages reach other session groups through relay
 //! queues, while its other messages go there directly. This file also decides whether a relay queue admits a message.
 
 use consensus::codec::{self, Raw};

@@ -1,4 +1,4 @@
-//! Proposes the items of relay queues to their targets, and removes them at the source after the commit (ADR 0090).
+//! Proposes the items of relay queues to their targets, and removes them at the source after the commit (decisions/replication.md#relay-queues).
 
 mod waits;
 

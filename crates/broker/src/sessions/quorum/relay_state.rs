@@ -1,4 +1,4 @@
-//! The state of a shard about the relay queues of session groups (ADR 0090). `relay_pump.rs` and `relay_order.rs` change it.
+//! The state of a shard about the relay queues of session groups (decisions/replication.md#relay-queues). `relay_pump.rs` and `relay_order.rs` change it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

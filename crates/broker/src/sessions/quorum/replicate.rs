@@ -32,7 +32,7 @@ impl Shard {
 
 impl Quorum<'_> {
     /// Lets the small batches that are due wait for [`Quorum::release_batches`], so that later requests share their commit round
-    /// (ADR 0125). Returns true if a batch waits.
+    /// (decisions/replication.md#why-there-is-one-commit-round). Returns true if a batch waits.
     pub fn postpone_batches(&mut self, now: Now) -> bool {
         let outbox = &mut *self.outbox;
         outbox.flush_staged();

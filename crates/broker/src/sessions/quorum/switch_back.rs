@@ -1,5 +1,5 @@
-//! Moves replicated sessions back into memory when no node is configured for `quorum` any more (ADR 0061). Clients stay
-//! connected.
+//! Moves replicated sessions back into memory when no node is configured for `quorum` any more (decisions/replication.md#crowds-of-absent-sessions).
+//! Clients stay connected.
 //!
 //! Each message of a plain subscription can come twice: through the Raft log, and as a *live copy* from its publisher's shard. A replicated
 //! session needs no live copies of QoS 1 and 2. A round asks for them, and changes some clients from the one way to the other:

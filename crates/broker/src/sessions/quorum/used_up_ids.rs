@@ -1,7 +1,8 @@
 //! A message in flight may hold the packet identifier that the next one needs. The Raft log renumbers it at the next acknowledgement.
 //! If none comes, a report of the position does the same.
 //!
-//! That report waits, because after a fork the client may still hold the identifiers that the next messages then get (ADR 0034).
+//! That report waits, because after a fork the client may still hold the identifiers that the next messages then get
+//! (decisions/replication.md#a-replaced-history-is-imported).
 
 use model::timing::shard::USED_UP_IDS_MS;
 use mqtt::Now;

@@ -1,5 +1,5 @@
-//! Delivers shared group messages from the Raft log to members that have no replicated session (ADR 0035), and moves them to
-//! members in other session groups (ADR 0090).
+//! Delivers shared group messages from the Raft log to members that have no replicated session
+//! (decisions/replication.md#shared-groups-are-work-queues), and moves them to members in other session groups (decisions/replication.md#relay-queues).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Named sources of authentication and ACL: `auth.source.NAME.*` and `acl.source.NAME.*` (ADR 0081).
+//! Named sources of authentication and ACL: `auth.source.NAME.*` and `acl.source.NAME.*` (decisions/access.md#named-sources-and-dialects).
 
 pub(crate) mod fields;
 mod forms;

@@ -1,4 +1,4 @@
-//! The timestamps (stamps) that order the events of a client, and how a record stores them (ADR 0065).
+//! The timestamps (stamps) that order the events of a client, and how a record stores them (decisions/rules.md#order-of-events).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant, SystemTime};

@@ -1,5 +1,5 @@
-//! Marks a message that came from Kafka, to prevent loops. As for bridges, the marker is a suffix of the publisher name (ADR
-//! 0041).
+//! Marks a message that came from Kafka, to prevent loops. As for bridges, the marker is a suffix of the publisher name
+//! (decisions/rules.md#loops-and-echoes).
 
 use config::ServerAddress;
 use mqtt::MessageRef;

@@ -4,7 +4,7 @@
 //! expressions.
 //!
 //! ClickHouse may deduplicate an insert that equals an earlier insert. A deduplication token made from the record ids limits
-//! that to real retries (ADR 0068).
+//! that to real retries (decisions/rules.md#repeated-writes-to-databases).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The probe of a database: the last delivered row is written again, and rolled back (ADR 0066, 0074).
+//! The probe of a database: the last delivered row is written again, and rolled back (decisions/rules.md#bad-records).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

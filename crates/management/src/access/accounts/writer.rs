@@ -1,4 +1,4 @@
-//! The one form, check and write of an account (ADR 0173).
+//! The one form, check and write of an account (decisions/management.md#one-writer-for-each-kind-of-entry).
 
 use auth::passwords::{self, PASSWORD_BYTES_MAX};
 use auth::{Account, AccountKind, Role};

@@ -1,4 +1,4 @@
-//! The tenant of a built-in user. Login names are not qualified, so these checks keep them apart (ADR 0135).
+//! The tenant of a built-in user. Login names are not qualified, so these checks keep them apart (decisions/tenants.md#requests-act-in-a-namespace).
 
 use std::sync::Once;
 

@@ -1,4 +1,4 @@
-//! The one form, check and write of a built-in user (ADR 0173).
+//! The one form, check and write of a built-in user (decisions/management.md#one-writer-for-each-kind-of-entry).
 //!
 //! Changes are admitted, hashed, and then admitted again and written under one lock. Hashing can take minutes, in which another
 //! owner may have taken a name.
@@ -50,7 +50,8 @@ pub enum Secret {
     RandomPassword(String),
     /// A hash for [`passwords::verify`] that the sender has made.
     Hash(String),
-    /// A hash that a node has made, with the keys for SCRAM, its time, and the record of its keyed digest (ADR 0124).
+    /// A hash that a node has made, with the keys for SCRAM, its time, and the record of its keyed digest
+    /// (decisions/access.md#password-hashes-and-keyed-digests).
     Stored {
         hash: String,
         scram: Option<Box<ScramKeys>>,

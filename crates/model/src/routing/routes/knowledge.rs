@@ -1,5 +1,5 @@
-//! Tells whether this node's routes of each session group are current (ADR 0113). The participant of a group decides that in
-//! `replica/instance/mode.rs`. The result is part of `Interest`, so a shard sees it together with the routes.
+//! Tells whether this node's routes of each session group are current (decisions/replication.md#a-node-with-outdated-routes-waits). The participant
+//! of a group decides that in `replica/instance/mode.rs`. The result is part of `Interest`, so a shard sees it together with the routes.
 
 use crate::session_group::{SessionGroup, SessionGroups};
 

@@ -1,4 +1,4 @@
-//! The directories of the journals, and the steps between one journal and twelve (ADR 0091).
+//! The directories of the journals, and the steps between one journal and twelve (decisions/replication.md#the-division-and-its-journals).
 //!
 //! | in `data/replica` | one group | twelve groups |
 //! |---|---|---|

@@ -1,4 +1,4 @@
-//! The status and the alarm messages of a node with twelve session groups (ADR 0087).
+//! The status and the alarm messages of a node with twelve session groups (decisions/replication.md#twelve-session-groups).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,5 @@
 //! Reads frames from a data lane. Small frames pass through the shard's read buffer. A large frame is read directly into its
-//! final buffer (ADR 0051).
+//! final buffer (decisions/speed.md#large-messages-between-nodes).
 
 use std::io::{self, Read};
 use std::os::fd::AsFd;

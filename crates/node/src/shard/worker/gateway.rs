@@ -1,4 +1,4 @@
-//! Handles the control requests that gateways send between the MQTT packets of their clients (ADR 0055).
+//! Handles the control requests that gateways send between the MQTT packets of their clients (decisions/gateways.md#gateways-are-clients-of-the-node).
 
 use broker::ConnId;
 use mqtt::gateway::{CONTROL, Control};

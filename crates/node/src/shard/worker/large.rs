@@ -1,4 +1,4 @@
-//! Input of large messages (ADR 0050): read in chunks between other work, directly into the final message buffer.
+//! Input of large messages (decisions/speed.md#large-payloads-are-read-in-place): read in chunks between other work, directly into the final message buffer.
 
 use mqtt::Message;
 use mqtt::message::IN_PLACE_BYTES_MIN;

@@ -1,4 +1,4 @@
-//! Counts the logins and messages of tenants, and holds them to their limits (ADR 0134).
+//! Counts the logins and messages of tenants, and holds them to their limits (decisions/tenants.md#usage-and-limits).
 
 use broker::{ConnId, ConnInfo};
 use mqtt::{Frame, Now};

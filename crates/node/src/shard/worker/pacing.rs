@@ -1,5 +1,5 @@
-//! Publishers of large messages take turns on a peer link that is slower than they are (ADR 0051). Their messages then wait
-//! in their own sockets, and do not delay the small messages of other clients in the link's send queue.
+//! Publishers of large messages take turns on a peer link that is slower than they are (decisions/speed.md#large-messages-between-nodes). Their
+//! messages then wait in their own sockets, and do not delay the small messages of other clients in the link's send queue.
 
 use super::*;
 use crate::shard::bulk::PausedPublishers;

@@ -1,4 +1,4 @@
-//! Delays messages while a buffer of a sink has no capacity for their records (ADR 0043).
+//! Delays messages while a buffer of a sink has no capacity for their records (decisions/rules.md#buffers-in-the-raft-log).
 
 use broker::{ConnId, DropReason, Event};
 use config::SessionDurability;

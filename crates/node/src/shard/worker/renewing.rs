@@ -1,4 +1,4 @@
-//! New limits for existing clients: after a change of the settings (ADR 0048), or for one client by an operator.
+//! New limits for existing clients: after a change of the settings (decisions/management.md#changes-in-two-phases), or for one client by an operator.
 //!
 //! Each client points to its settings, so a message needs no lookup. A change therefore updates all clients, in batches.
 

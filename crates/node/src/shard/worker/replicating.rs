@@ -146,7 +146,8 @@ impl Worker {
         self.inbox.set_has_timer(self.commit_round.is_some());
     }
 
-    /// Lets shard 0 hold the postponed batches. With few turns in a round, a batch for each is cheaper than a timer (ADR 0152).
+    /// Lets shard 0 hold the postponed batches. With few turns in a round, a batch for each is cheaper than a timer
+    /// (decisions/replication.md#why-there-is-one-commit-round).
     fn send_batches_early(&mut self, now: Now) {
         self.send_due_batches(now);
         self.shard.quorum().release_batches();

@@ -1,4 +1,4 @@
-//! Resumes connections and batches after a review, in which an external hook inspects their messages (ADR 0040).
+//! Resumes connections and batches after a review, in which an external hook inspects their messages (decisions/rules.md#hook-servers).
 
 use broker::{ConnId, PostponedMessage, ReviewResult};
 use mqtt::{Message, Now};

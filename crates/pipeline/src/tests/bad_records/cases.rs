@@ -1,4 +1,4 @@
-//! One table of cases for each kind of sink: a bad record, an outage, a gradual recovery, a throttle and a quota (ADR 0146).
+//! One table of cases for each kind of sink: a bad record, an outage, a gradual recovery, a throttle and a quota (decisions/rules.md#bad-records).
 
 use super::{DEAD_LETTER_MS, HEALTHY_MS, Kind, ORDERS, State, World};
 use crate::{KeyOrdering, Outcome};

@@ -1,4 +1,4 @@
-//! Restores the sessions of stored registrations (ADR 0071): when a device sends a message or completes a handshake, or when
+//! Restores the sessions of stored registrations (decisions/gateways.md#lwm2m-registrations): when a device sends a message or completes a handshake, or when
 //! the driver requests it. The device notices nothing, and no uplink is published.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -1,4 +1,4 @@
-//! Keeps apart the devices of tenants that have the same endpoint name (ADR 0133).
+//! Keeps apart the devices of tenants that have the same endpoint name (decisions/tenants.md#a-tenant-is-a-prefix).
 //!
 //! The login qualifies the name of a device. A request has only the plain name, so its credential or address selects the device.
 

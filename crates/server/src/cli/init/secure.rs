@@ -1,4 +1,4 @@
-//! `emqx init --secure`: writes a closed installation for each host of a cluster (ADR 0106).
+//! `emqx init --secure`: writes a closed installation for each host of a cluster (decisions/access.md#secure-installations).
 //!
 //! A run checks all input before it writes. Each file and each installation appears by a rename, so the same command completes
 //! an interrupted run.

@@ -8,7 +8,7 @@ use crate::violation::{Check, Verdict, require};
 /// Milliseconds in which waiting messages have to reach an idle member. They move to another session group after 1 s.
 pub const WAIT_MS: u64 = 5_000;
 
-/// A busy member has a second inflight window of messages in its own queue (ADR 0035).
+/// A busy member has a second inflight window of messages in its own queue (decisions/replication.md#shared-groups-are-work-queues).
 pub const RESERVED_MAX: usize = 4;
 
 /// A message counts as delivered also if a busy member holds it in its inflight window. `reserved` further ones may wait.

@@ -1,4 +1,4 @@
-//! A full queue holds its publishers back, and drops only where that would starve others (ADR 0167).
+//! A full queue holds its publishers back, and drops only where that would starve others (decisions/memory.md#why-a-full-queue-holds-its-publishers).
 
 use broker::DropReason;
 use config::OverflowPolicy;

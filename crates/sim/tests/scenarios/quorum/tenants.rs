@@ -1,4 +1,4 @@
-//! A shortage of the Raft log falls on the largest tenant that grows (ADR 0148).
+//! A shortage of the Raft log falls on the largest tenant that grows (decisions/tenants.md#a-shortage-falls-on-one-tenant).
 
 use broker::DropReason;
 use broker::access::Grant;

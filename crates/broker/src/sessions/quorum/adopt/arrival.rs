@@ -1,5 +1,5 @@
 //! A session that arrives from another node goes to the Raft log whole in step 1, because that node may have it on disk and deletes it
-//! after the handoff (ADR 0186). The handoff is confirmed after the commit, and step 2 waits for its late messages.
+//! after the handoff (decisions/replication.md#one-durable-engine). The handoff is confirmed after the commit, and step 2 waits for its late messages.
 
 use mqtt::{Now, Reason};
 

@@ -1,5 +1,5 @@
 //! The Raft log queues QoS 0 for the sessions of a node that it counts as lost. Such a node gets direct messages again before it
-//! learns that. So its connections hold them until a commit shows that they still have their sessions (ADR 0119).
+//! learns that. So its connections hold them until a commit shows that they still have their sessions (decisions/replication.md#qos-0-bypasses-the-raft-log).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `emqx cert issue`: certificates with which clients log in (ADR 0150).
+//! `emqx cert issue`: certificates with which clients log in (decisions/speed.md#client-certificates-and-revocation).
 //!
 //! They have a CA of their own, so that no device has a certificate which the cluster port accepts.
 
