@@ -33,11 +33,48 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
     File::open(path.parent().filter(|dir| *dir != Path::new("")).unwrap_or(Path::new(".")))?.sync_all()
 }
 
+/// A large file that is synced while it is written. One sync at its end would hold up the journals on the same disk for a second.
+pub struct SteadyFile {
+    pub file: File,
+    unsynced: usize,
+}
+
+impl SteadyFile {
+    const STEP_BYTES: usize = 4 << 20;
+
+    pub fn new(file: File) -> SteadyFile {
+        SteadyFile { file, unsynced: 0 }
+    }
+}
+
+impl Write for SteadyFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.unsynced >= Self::STEP_BYTES {
+            self.file.sync_data()?;
+            self.unsynced = 0;
+        }
+        self.file.write(bytes).inspect(|written| self.unsynced += written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn a_steady_file_has_all_bytes_and_at_most_one_step_without_a_sync() {
+        let (path, bytes) = (tempfile::NamedTempFile::new().unwrap(), vec![7; 9 << 20]);
+        let mut file = SteadyFile::new(path.reopen().unwrap());
+        bytes.chunks(1 << 20).for_each(|part| file.write_all(part).unwrap());
+        assert_eq!(file.unsynced, 1 << 20);
+        assert!(fs::read(path).unwrap() == bytes);
+    }
 
     #[test]
     fn a_write_replaces_a_leftover_and_a_failed_one_leaves_nothing() {

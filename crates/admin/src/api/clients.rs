@@ -132,8 +132,19 @@ struct BriefClient {
 
 impl From<Client> for BriefClient {
     fn from(Client { clientid, username, connected, node, ip_address, counts, connected_at_ms, .. }: Client) -> Self {
-        let (ClientCounts { subscriptions_cnt, mqueue_len, inflight, .. }, connected_at) = (counts, local_time(connected_at_ms));
-        BriefClient { clientid, username, connected, node, ip_address, subscriptions_cnt, mqueue_len, inflight, connected_at }
+        let (ClientCounts { subscriptions_cnt, mqueue_len, inflight, .. }, connected_at) =
+            (counts, local_time(connected_at_ms));
+        BriefClient {
+            clientid,
+            username,
+            connected,
+            node,
+            ip_address,
+            subscriptions_cnt,
+            mqueue_len,
+            inflight,
+            connected_at,
+        }
     }
 }
 

@@ -63,9 +63,9 @@ pub(super) fn save_to<T>(name: &str, write: impl FnOnce(&mut dyn Write) -> Resul
         return Err(failed("it exists".into()));
     }
     let file = File::options().write(true).create_new(true).mode(0o600).open(&partial);
-    let mut file = BufWriter::new(file.map_err(|error| failed(format!("{partial}: {error}")))?);
+    let mut file = BufWriter::new(SteadyFile::new(file.map_err(|error| failed(format!("{partial}: {error}")))?));
     let saved = write(&mut file).and_then(|result| {
-        file.flush().and_then(|()| file.get_ref().sync_all()).and_then(|()| fs::rename(&partial, name))?;
+        file.flush().and_then(|()| file.get_ref().file.sync_all()).and_then(|()| fs::rename(&partial, name))?;
         Ok(result)
     });
     saved.map_err(|failure| {

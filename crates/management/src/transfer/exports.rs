@@ -92,10 +92,10 @@ impl Exports {
         // A process that was killed may have left a temporary file.
         let _ = fs::remove_file(&unfinished);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
-        let mut out = BufWriter::with_capacity(64 << 10, file);
+        let mut out = BufWriter::with_capacity(64 << 10, platform::atomic_file::SteadyFile::new(file));
         let written = write(&mut out).and_then(|()| {
             out.flush()?;
-            let file = out.get_ref();
+            let file = &out.get_ref().file;
             file.set_modified(UNIX_EPOCH + Duration::from_secs(at))?;
             let size = file.metadata()?.len();
             platform::atomic_file::rename(&unfinished, &path)?;

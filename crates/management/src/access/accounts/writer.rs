@@ -138,7 +138,11 @@ impl Accounts {
     /// Refuses a change of a user after which the platform has no administrator.
     pub fn check_demotion(&self, name: &str, change: &AccountChange) -> Result<()> {
         let changed = self.admit(AccountKind::User, name, change.clone());
-        if changed.is_ok_and(|it| !is_platform_administrator(&it)) { self.check_other_administrator(name) } else { Ok(()) }
+        if changed.is_ok_and(|it| !is_platform_administrator(&it)) {
+            self.check_other_administrator(name)
+        } else {
+            Ok(())
+        }
     }
 
     /// Refuses to take the rights of the platform's only administrator.
