@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use broker::routing::routes::split_shared_filter;
 use platform::format::size;
 
+use platform::atomic_file::SteadyFile;
+
 use super::call::CommandCall;
 use super::command::{Command, command};
 use super::failure::{Failure, Outcome};
