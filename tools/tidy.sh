@@ -157,7 +157,7 @@ while IFS= read -r line; do fault "not version $version: $line"; done < <(
 # Of the pages for users, only the two upgrade guides name earlier releases. A number with a unit, or inside a longer one, is no release.
 earlier=$(sed -n 's/^## \([0-9]*\)\./\1\\./p' CHANGELOG.md | tail -n +2 | paste -sd '|')
 while IFS= read -r line; do fault "an earlier release belongs in docs/guide/upgrade.md: ${line:0:160}"; done < <(
-	git grep -nP "(?<![\w.@])($earlier)(\.0)?(?!\.?\d|×|( to [\d.]+)? (s|ms|µs|[kKMG]i?B|times)\b| %| 秒)" -- 'README*.md' 'docs/*.md' ':!docs/dev' ':!docs/guide/upgrade.md' ':!docs/guide/upgrade-0.6.md' || true)
+	git grep -nP "(?<![\w.@]|upgrade-)($earlier)(\.0)?(?!\.?\d|×|( to [\d.]+)? (s|ms|µs|[kKMG]i?B|times)\b| %| 秒)" -- 'README*.md' 'docs/*.md' ':!docs/dev' ':!docs/guide/upgrade.md' ':!docs/guide/upgrade-0.6.md' || true)
 (($(wc -w <docs/guarantees.md) <= 1000)) || fault "docs/guarantees.md has over 1,000 words: move details to docs/dev/promises.md"
 
 tools/comments.sh || fault "comments open with a question word instead of their subject (listed above)"

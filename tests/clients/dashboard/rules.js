@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
-import { a, act, actWithLoss, actWithLoss, asViewer, b, card, click, confirm, connect, dialog, fill, get, group, heading, inChinese, loaded, MOUNT, ODD } from "./browser.js";
+import { a, act, actWithLoss, asViewer, b, card, click, confirm, connect, dialog, fill, get, group, heading, inChinese, loaded, MOUNT, ODD } from "./browser.js";
 import { looksRight, open, page, picture, row, send, shows, showsChinese, step, submit, until } from "./browser.js";
 
 const SQL = `SELECT\n  clientid, float(payload.celsius) AS celsius\nFROM\n  "${MOUNT}ovens/+"\nWHERE\n  payload.celsius > 250`;

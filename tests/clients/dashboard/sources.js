@@ -82,7 +82,7 @@ await step("a change of a source keeps its secret, and a viewer sees neither sec
     assert.equal(await page.locator("main button").count(), 0);
     await open("authorization/file");
     assert.ok(!(await page.locator("textarea").isEditable()));
-    assert.equal(await page.locator("main button").count(), 0);
+    assert.deepEqual(await page.locator("main button").allTextContents(), ["Check access"]);
   });
 });
 

@@ -219,8 +219,8 @@ fn an_expired_job_is_a_dead_letter_with_and_without_a_worker() {
     assert_eq!(does(&mut own), 2);
     let first = letters(&nodes[0]).remove(0);
     assert_eq!([&first["payload"], &first["cause"]], ["1", "it has expired"]);
-    ctl(&nodes[0], "queues dead-letters print resend").has("resent: 1").ok();
-    until("it is a dead letter again", || letters(&nodes[0]).iter().any(|it| it["id"] != first["id"]));
+    ctl(&nodes[0], "queues dead-letters print resend").has("expiry interval of their publisher has passed").fails();
+    assert_eq!(letters(&nodes[0])[0]["id"], first["id"]);
     publish("3", 600);
     assert_eq!(does(&mut own), 3);
 }

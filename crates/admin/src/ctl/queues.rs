@@ -6,9 +6,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::time::{Duration, Instant};
 
 use broker::routing::routes::split_shared_filter;
-use platform::format::size;
-
 use platform::atomic_file::SteadyFile;
+use platform::format::size;
 
 use super::call::CommandCall;
 use super::command::{Command, command};

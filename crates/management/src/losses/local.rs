@@ -131,7 +131,7 @@ pub(super) async fn count_banned(node: &Node, bans: Vec<(String, String)>) -> Op
     let targets = Vec::from_iter(bans.iter().filter_map(|(kind, who)| BanTarget::parse(Kind::parse(kind)?, who).ok()));
     let is_banned = move |it: &ClientListFields<'_>| {
         let matches = |ban: &BanTarget| ban.matches(it.identity.client_id, it.identity.username, it.identity.peer.ip());
-        it.is_persistent && can_be_banned(it) && targets.iter().any(matches)
+        can_be_banned(it) && targets.iter().any(matches)
     };
     count_here(node, is_banned).await
 }

@@ -37,7 +37,7 @@ const CASES: &[(&str, u8, &str)] = &[
     ("broker", 0, "sysdescr  : FlockMQ\nversion   : 4.4.19\nuptime    : 4 minutes, 52 seconds\ndatetime  : 2020-02-21 09:39:58\n"),
     ("broker stats", 0, "a.long.name.of.thirty.letters : 12\nconnections.count             : 1\n"),
     ("broker metrics", 0, "messages.forward              : 7\n"),
-    ("sessions list --bytes 1KB -s bytes", 0, "CLIENTID    MQUEUE_LEN  INFLIGHT  MQUEUE_BYTES  DISCONNECTED_AT\ngone\\nline  5           0         2048          2020-02-21 01:47:38\n"),
+    ("sessions list --bytes 1KB -s bytes", 0, "CLIENTID    MQUEUE_LEN  INFLIGHT  MQUEUE_BYTES  DISCONNECTED_AT\ngone\\nline  5           2         2048          2020-02-21 01:47:38\n"),
     ("sessions end --clientid a&b", 0, "Nothing has been changed. --yes would delete 3 sessions with 7 queued messages (2.00K)\n  a\n  b\\n\n  and 1 more\n"),
     ("sessions end --yes -m 2", 1, "Deleted 3 sessions with 7 queued messages (2.00K)\n  a\n  b\\n\n  and 1 more\nError: Sessions may be left: e@h did not answer or had no quorum.\n"),
     ("sessions end --yes --clientid=", 1, "Invalid options: --clientid: the value is empty\n"),
