@@ -6,9 +6,9 @@ set -euo pipefail
 lab 1
 promtool=$TARGET_DIR/prometheus/usr/bin/promtool
 rules=deploy/prometheus/rules.yml board=deploy/prometheus/grafana.json
-node s1 emqx@s1.emqx.io
+node s1 emqx@s1.emqx.io broker.last_seen=1d
 start s1
-# Rules, buffers and sources have metrics only while they exist.
+# Rules, buffers, sources and the records of devices have metrics only while they exist.
 ctl s1 resources create web_hook -i web -c '{"url": "http://127.0.0.1:8081"}'
 ctl s1 resources create mqtt_subscriber -i source -c '{"address": "127.0.0.1:1883", "subscription_opts": [{"topic": "in", "qos": 1}]}'
 ctl s1 rules create 'SELECT * FROM "t"' '[{"name": "data_to_webserver", "params": {"$resource": "web"}}]'
