@@ -17,6 +17,9 @@ is_at_limit() {
 	on s1 curl -s -u admin:public "http://127.0.0.1:8081/api/v4/mqtt/publish?_tenant=acme" -d '{"topic": "t", "payload": "x", "retain": true}'
 	on s1 curl -sf http://127.0.0.1:8081/metrics | grep '^emqx_tenant_at_limit'
 }
+on s1 mosquitto_pub -i meter -t hello -m x
+has_devices() { on s1 curl -sf http://127.0.0.1:8081/metrics | grep '^emqx_devices_offline'; }
+until_ok 60 has_devices
 until_ok 20 is_at_limit
 
 echo "-- the text is valid, and on both paths without a login"
