@@ -229,8 +229,8 @@ async fn change_password(admin: &Admin, request: Request) -> Result<Answer> {
     let is_reachable = |account: &Account| request.namespace.includes(account.tenant.as_deref());
     let before = admin.accounts.find(AccountKind::User, &name).filter(is_reachable);
     let hash = before.ok_or_else(|| Refusal::emqx4_message("Username Not Found"))?.hash;
-    // Only administrators get here with the name of another user. The owner of the node uses the Unix socket.
-    let resets_other = json.old_pwd.is_none() && name != request.caller.name && !request.namespace.is_by_tenant();
+    let may_reset = request.caller.role == Role::Administrator && !request.namespace.is_by_tenant();
+    let resets_other = may_reset && json.old_pwd.is_none() && name != request.caller.name;
     let (is_reset, old) = (resets_other || request.owns_node(), json.old_pwd.unwrap_or_default());
     if !is_reset && !run_blocking(move || passwords::verify(&hash, old.as_bytes())).await? {
         return Err(Refusal::emqx4_message("Username/Password error"));

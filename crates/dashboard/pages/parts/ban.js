@@ -34,9 +34,11 @@ export async function countSessions(kind, name, tenant) {
 async function confirmReach(who, { as, tenant }) {
   const isName = as === "clientid" || as === "username";
   if (!isName && (scope() || tenant)) return true;
-  const count = isName
-    ? await countSessions(as, who, tenant)
-    : (await request("GET", `banned/${as}/${segment(who)}/sessions`)).data;
+  const counted = isName
+    ? countSessions(as, who, tenant)
+    : request("GET", `banned/${as}/${segment(who)}/sessions`).then((answer) => answer.data);
+  // A ban must also work while the nodes cannot count.
+  const count = await counted.catch(() => 0);
   const text = t("Sessions that this ban ends: {n}. Their clients are disconnected.", { n: number(count) });
   return count <= Number(isName) || askAgain({ title: t("Ban {id}?", { id: who }), text, yes: t("Ban") });
 }
