@@ -17,6 +17,7 @@ pub(crate) mod observe;
 mod publish;
 mod records;
 mod replica;
+mod routes;
 mod streams;
 mod tenant_meters;
 

@@ -77,3 +77,4 @@ pub use sessions::Sessions;
 
 pub use model::session_group::{SessionGroup, SessionGroups};
 pub use model::timing::replica::INHERIT_MS;
+pub use views::listing::FilterTest;

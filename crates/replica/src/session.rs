@@ -152,7 +152,7 @@ impl Session {
 
     #[inline]
     pub fn queue_mut(&mut self) -> &mut Queue {
-        self.queue.unpacked_mut(|| limits(self.rules, &self.facts))
+        self.queue.unpacked_mut(|| limits_of(self.rules, &self.facts))
     }
 
     /// Frees the memory that the queue of a session without a connection does not need.
@@ -164,7 +164,7 @@ impl Session {
     }
 
     pub fn queue_limits(&self) -> QueueLimits {
-        limits(self.rules, &self.facts)
+        limits_of(self.rules, &self.facts)
     }
 
     pub fn queue_rules(&self) -> QueueRules {
@@ -331,7 +331,7 @@ pub(crate) fn connected_at(mut facts: &[u8]) -> Option<Epoch> {
     codec::take::<ConnectionFacts<'_>>(&mut facts).map(|facts| Epoch(facts.connected_at))
 }
 
-fn limits(rules: SessionRules, facts: &[u8]) -> QueueLimits {
+pub(crate) fn limits_of(rules: SessionRules, facts: &[u8]) -> QueueLimits {
     let Some(ConnectionFacts { window: in_flight, queue_bytes_max: bytes, refuses_at, qos0_max: qos0, .. }) =
         codec::take(&mut &*facts)
     else {

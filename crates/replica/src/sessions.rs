@@ -201,6 +201,8 @@ pub struct Sessions {
     new_blobs: Vec<u8>,
     /// A reusable buffer for the targets of a message. It is empty between requests.
     targets: Vec<Target>,
+    /// A reusable buffer for a packed queue.
+    packing: Vec<u8>,
     /// The remaining work budget of the current time slice, in steps.
     budget: u64,
     /// Number of bytes already applied of a proposal that the work budget has interrupted. `fan_out` is the unfinished part

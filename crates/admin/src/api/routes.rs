@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::rest::{Refusal, Result, Scope, query, query_table};
 
 /// A topic filter, and the name of a node.
-type Route = (Arc<str>, String);
+type Route = (Arc<str>, Arc<str>);
 
 query_table! {
     /// The next routes of the sessions that a node lists, in order.
@@ -46,8 +46,8 @@ pub(super) async fn replicated_routes(
     selection: RouteSelection,
 ) -> Result<Box<dyn Iterator<Item = Route> + Send>> {
     if !admin.node.is_divided() {
-        let all = admin.node.replicated_routes().await.into_iter().flatten();
-        return Ok(Box::new(all.filter(move |(filter, _)| selection.includes(filter))));
+        let all = admin.node.replicated_routes(Arc::new(move |filter| selection.includes(filter))).await;
+        return Ok(Box::new(all.into_iter().flatten()));
     }
     let mut pages = Vec::new();
     for (node, mut page) in query::ask_scope(admin, Scope::Cluster, ListRoutes(selection.clone(), None)).await? {
@@ -61,26 +61,20 @@ pub(super) async fn replicated_routes(
         }
         pages.push(page.routes);
     }
-    Ok(Box::new(pages.into_iter().flatten().map(|(filter, node)| (filter.into(), node))))
+    Ok(Box::new(pages.into_iter().flatten().map(|(filter, node)| (filter.into(), node.into()))))
 }
 
 async fn local_page(node: &Node, selection: RouteSelection, after: Option<(String, String)>) -> RoutePage {
-    let routes = node.replicated_routes().await.into_iter().flatten();
-    let select = move || select_page(routes, &selection, after, query::REPLY_BYTES_MAX - 64);
+    let routes = node.replicated_routes(Arc::new(move |filter| selection.includes(filter))).await.into_iter().flatten();
+    let select = move || select_page(routes, after, query::REPLY_BYTES_MAX - 64);
     // The task only fails if the node is stopping.
     platform::task::spawn_blocking(select).await.unwrap_or_default()
 }
 
-fn select_page(
-    routes: impl Iterator<Item = Route>,
-    selection: &RouteSelection,
-    after: Option<(String, String)>,
-    bytes_max: usize,
-) -> RoutePage {
-    let after = after.map(|(filter, node)| (Arc::from(filter), node));
-    let is_wanted = |route: &Route| Some(route) > after.as_ref() && selection.includes(&route.0);
-    let all: BTreeSet<Route> = routes.filter(is_wanted).collect();
-    let routes = all.iter().map(|(filter, node)| (filter.to_string(), node.clone()));
+fn select_page(routes: impl Iterator<Item = Route>, after: Option<(String, String)>, bytes_max: usize) -> RoutePage {
+    let after = after.map(|(filter, node)| (Arc::from(filter), Arc::from(node)));
+    let all: BTreeSet<Route> = routes.filter(|route| Some(route) > after.as_ref()).collect();
+    let routes = all.iter().map(|(filter, node)| (filter.to_string(), node.to_string()));
     let routes =
         Vec::from_iter(query::fitting(routes, bytes_max, |route| serde_json::json!(route).to_string().len() + 1));
     RoutePage { has_more: routes.len() < all.len(), routes }
@@ -92,14 +86,15 @@ mod tests {
 
     #[test]
     fn pages_have_each_selected_route_once() {
-        let routes = || ["c", "$share/g/a", "a", "b", "a"].into_iter().map(|filter| (filter.into(), "n".to_owned()));
+        let routes = || ["c", "$share/g/a", "a", "b", "a"].into_iter().map(|filter| (filter.into(), "n".into()));
         for (topic, only_shared, expected) in
             [(None, false, "$share/g/a a b c"), (Some("a"), false, "$share/g/a a"), (None, true, "$share/g/a")]
         {
             let selection = RouteSelection { topic: topic.map(str::to_owned), only_shared };
             let (mut all, mut has_more) = (Vec::new(), true);
             while has_more {
-                let page = select_page(routes(), &selection, all.last().cloned(), 25);
+                let page =
+                    select_page(routes().filter(|(it, _): &Route| selection.includes(it)), all.last().cloned(), 25);
                 all.extend(page.routes);
                 has_more = page.has_more;
             }

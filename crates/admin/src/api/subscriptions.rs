@@ -20,7 +20,9 @@ use serde_json::Value;
 
 use super::clients;
 use super::routes::{RouteSelection, replicated_routes};
-use crate::rest::client_index::{ClientSelector, STEP, is_client_listed, select_clients, sort_like, sort_range};
+use crate::rest::client_index::{
+    ClientSelector, SORTED_MAX, STEP, is_client_listed, select_clients, sort_like, sort_range,
+};
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
     Answer, Code, Done, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, Scope, endpoint_table, query,
@@ -303,13 +305,20 @@ pub async fn list_routes(
     let node = &admin.node;
     let (topic, namespace) = (topic.map(|topic| namespace.qualify_filter(&topic)), namespace.clone());
     // The routes of members that are down are hidden, so the answer reports these members as missing.
-    silent::record_missing_nodes(node.cluster_status().await.stopped_nodes);
+    let status = node.cluster_status().await;
+    silent::record_missing_nodes(status.stopped_nodes);
+    if topic.is_none() && wanted_node.is_none() && namespace.is_platform() && node.route_table_len() > SORTED_MAX {
+        let part = page.skip()..page.skip().saturating_add(page.limit);
+        let (routes, count) = node.route_table_part(part, &status.running_nodes).await;
+        let items = routes.into_iter().map(|(filter, node)| Route { topic: shown(&filter).to_owned(), node }).collect();
+        return Ok(Listing { items, count });
+    }
     let all = node.routes().await;
     let replicated = replicated_routes(admin, RouteSelection { topic: topic.clone(), only_shared: false }).await?;
     let own_name = node.name().to_owned();
     // There may be millions of routes, so another thread sorts them.
     let listing = platform::task::spawn_blocking(move || {
-        let replicated = Vec::from_iter(replicated);
+        let replicated = Vec::from_iter(replicated.filter(|(filter, _)| namespace.strip_filter(filter).is_some()));
         let routes: HashSet<(Cow<'_, str>, &str, &str)> = all
             .iter()
             .map(|(filter, node)| (&**filter, node.as_ref().map_or(&*own_name, |name| name.as_str())))

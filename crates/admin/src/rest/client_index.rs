@@ -18,7 +18,7 @@ pub type ClientCondition = Arc<dyn Fn(&broker::ClientListFields<'_>) -> bool + S
 /// Number of clients in one query to the shards, when all clients are examined.
 pub const STEP: usize = 256;
 /// The whole list of a node with more clients is in the order of their buckets. All other lists are sorted by client id.
-const SORTED_MAX: usize = 2_000;
+pub const SORTED_MAX: usize = 2_000;
 
 /// The clients whose items are in the requested [`ListRange`] of a list.
 #[derive(Debug, Default)]

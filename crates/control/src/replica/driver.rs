@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::replica::{
-    BufferAnswer, DelayedCopyAnswer, DivisionRefusal, LayoutChange, Notices, ParticipantTurn, ReadRuleSource,
-    Recoveries, Replicas, ReplicasOutput, RequestBatch, SessionGroup,
+    BufferAnswer, DelayedCopyAnswer, DivisionRefusal, FilterTest, LayoutChange, Notices, ParticipantTurn,
+    ReadRuleSource, Recoveries, Replicas, ReplicasOutput, RequestBatch, SessionGroup,
 };
 use broker::routing::routes::Destination;
 use broker::{QueueLimitSource, Selection};
@@ -23,7 +23,15 @@ use super::{ClusterView, ImportCounts, LeaveProgress, REPLICA_ROUTES, ReplicaMes
 use crate::{Reply, ShardNotification};
 
 /// Iterator over routes: each is a topic filter with the name of a node.
-pub type Routes = Box<dyn Iterator<Item = (Arc<str>, String)> + Send>;
+pub type Routes = Box<dyn Iterator<Item = (Arc<str>, Arc<str>)> + Send>;
+
+/// A query for routes of replicated sessions.
+pub enum RouteQuery {
+    /// See [`Replicas::routes`]. It reads all sessions.
+    Matching(FilterTest),
+    /// One route for each of these filters, in their order.
+    OneEach(Vec<Arc<str>>),
+}
 
 /// Owns the replicas of a node. It creates them from the recovered journals once the node id is known.
 pub struct ReplicaDriver {
@@ -110,13 +118,22 @@ impl ReplicaDriver {
         self.import
     }
 
-    /// Returns the routes of [`Replicas::routes`] with node names. A node that is not running is replaced by this node.
-    pub fn routes(&self) -> Option<Routes> {
-        let (routes, view) = self.running.as_ref().map(|(replica, view)| (replica.routes(), view.clone()))?;
-        Some(Box::new(routes.map(move |(filter, node)| {
-            let other = view.others.iter().find(|other| other.key == node && other.standing == MemberState::Running);
-            (filter, other.map_or(&view.name, |other| &other.name).clone())
-        })))
+    /// Returns routes with node names. A node that is unknown or not running is replaced by this node.
+    pub fn routes(&self, query: RouteQuery) -> Option<Routes> {
+        let (replicas, view) = self.running.as_ref()?;
+        let running = view.others.iter().filter(|other| other.standing == MemberState::Running);
+        let names = Vec::from_iter(running.map(|other| (Some(other.key), Arc::<str>::from(&*other.name))));
+        let own = Arc::<str>::from(&*view.name);
+        let name = move |node| names.iter().find(|(key, _)| *key == node).map_or(&own, |(_, name)| name).clone();
+        Some(match query {
+            RouteQuery::Matching(wanted) => {
+                Box::new(replicas.routes(wanted).map(move |(filter, node)| (filter, name(Some(node)))))
+            }
+            RouteQuery::OneEach(filters) => {
+                let routes = filters.iter().map(|filter| (filter.clone(), name(replicas.node_with_filter(filter))));
+                Box::new(Vec::from_iter(routes).into_iter())
+            }
+        })
     }
 
     pub fn set_zones(&mut self, zones: &Zones) {

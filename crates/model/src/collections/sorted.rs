@@ -65,7 +65,7 @@ pub struct SortedSet<T> {
 }
 
 /// The chunk number and index of a key (`Ok`), or where the key would be inserted (`Err`). Valid until the set changes.
-pub(crate) type SearchResult = Result<(usize, usize), (usize, usize)>;
+pub type SearchResult = Result<(usize, usize), (usize, usize)>;
 
 impl<T> Default for SortedSet<T> {
     fn default() -> SortedSet<T> {
@@ -99,7 +99,7 @@ impl<T: Keyed> SortedSet<T> {
     }
 
     /// Inserts an item at the position that `find` has returned for its key. Returns the item that had the same key.
-    pub(crate) fn replace_at(&mut self, position: SearchResult, mut item: T) -> Option<T> {
+    pub fn replace_at(&mut self, position: SearchResult, mut item: T) -> Option<T> {
         match position {
             Ok((run, at)) => {
                 self.recent = run;

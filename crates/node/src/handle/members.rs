@@ -11,7 +11,7 @@ use net::tls::installation::Certificate;
 use tokio::sync::oneshot;
 
 use super::Node;
-use crate::control::message::{ControlCommand, RouteOwner};
+use crate::control::message::ControlCommand;
 use crate::doctor::{self, Finding, LocalNode, PortMode};
 use crate::shard::message::ShardCommand;
 use crate::status::{ClusterEvent, ClusterStatus, Link};
@@ -43,11 +43,6 @@ impl Node {
 
     pub fn has_unreachable_peer(&self) -> bool {
         self.shared.interest.load().has_unreachable_peer()
-    }
-
-    /// Returns the routes of all running nodes, without those that only replicated sessions have.
-    pub async fn routes(&self) -> Vec<RouteOwner> {
-        self.ask_control(ControlCommand::Routes).await
     }
 
     /// Returns the shared subscription groups with members on any running node. The list may contain duplicates.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use broker::replica::{BufferAnswer, BufferOperation, BufferQuery, SessionGroups};
 use broker::streams::log::Query;
 use control::lifecycle;
-use control::replica::{AskReplica, ReplicaMessage, Routes};
+use control::replica::{AskReplica, ReplicaMessage};
 use tokio::time::{Instant, timeout_at};
 
 use super::Node;
@@ -46,11 +46,6 @@ impl Node {
             all.waiting_ms = all.waiting_ms.max(shard.waiting_ms);
             all
         })
-    }
-
-    /// Returns the routes that only the replicated sessions have. In a divided cluster each node has a part of them.
-    pub async fn replicated_routes(&self) -> Option<Routes> {
-        self.shards[0].ask(ShardCommand::ReplicatedRoutes).await.ok()?
     }
 
     /// True if a Raft log exists.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use auth::{Kind, ListChange, Lists};
+use broker::collections::sorted::SortedSet;
 use broker::retained::Tombstones;
 use cluster::maps::{BucketDigests, Origin, Stamp};
 use cluster::{Records, VisitRecords};
@@ -67,7 +68,7 @@ pub(crate) struct RecordChanges {
 
 /// The replicated map, and the [`Lists`] and the records of features that are built from it.
 pub struct RecordStore {
-    records: BTreeMap<Bytes, Record>,
+    records: SortedSet<(Bytes, Record)>,
     /// The tombstones of the records that only operators remove.
     removed: Tombstones,
     /// The tombstones of bans, digests and the records of sessions. Clients can cause many, which must not push out the others.
@@ -98,7 +99,7 @@ impl RecordStore {
     ) -> Result<RecordStore, StoreError> {
         let space = store.space("access")?;
         let mut this = RecordStore {
-            records: BTreeMap::new(),
+            records: SortedSet::default(),
             removed: Tombstones::default(),
             removed_by_clients: Tombstones::default(),
             buckets: BucketDigests::default(),
@@ -175,8 +176,8 @@ impl RecordStore {
 
     /// Deletes all records, on disk too.
     pub(crate) fn wipe(&mut self) {
-        for key in std::mem::take(&mut self.records).into_keys() {
-            self.write(disk::Change::Remove { key: (*key).into() });
+        for (key, _) in std::mem::take(&mut self.records).iter() {
+            self.write(disk::Change::Remove { key: (**key).into() });
         }
         (self.removed, self.removed_by_clients) = Default::default();
         self.buckets = BucketDigests::default();
@@ -197,7 +198,7 @@ impl RecordStore {
     }
 
     /// Returns all records except those that clients cause, and the digests of passwords.
-    fn operator_records(&self) -> impl Iterator<Item = (&Bytes, &Record)> {
+    fn operator_records(&self) -> impl Iterator<Item = &(Bytes, Record)> {
         self.records.iter().filter(|(key, _)| self.has_lasting_tombstone(key))
     }
 
@@ -212,8 +213,11 @@ impl RecordStore {
 
     fn insert(&mut self, key: &[u8], stamp: Stamp, value: Option<&[u8]>) {
         let shared: Option<Bytes> = value.map(Arc::from);
-        let shared_key = self.records.get_key_value(key).map_or_else(|| key.into(), |(held, _)| held.clone());
-        if let Some((before, Some(_))) = self.records.insert(shared_key.clone(), (stamp, shared.clone())) {
+        let position = self.records.find(key);
+        let shared_key = self.records.at(position).map_or_else(|| key.into(), |(held, _)| held.clone());
+        if let Some((_, (before, Some(_)))) =
+            self.records.replace_at(position, (shared_key.clone(), (stamp, shared.clone())))
+        {
             self.buckets.remove(key, before);
         }
         let name = std::str::from_utf8(key).unwrap_or_default();
@@ -252,7 +256,7 @@ impl RecordStore {
 
 impl Records for RecordStore {
     fn stamp(&self, key: &[u8]) -> Option<Stamp> {
-        self.records.get(key).map(|(stamp, _)| *stamp)
+        self.records.get(key).map(|(_, (stamp, _))| *stamp)
     }
 
     fn apply(&mut self, key: &[u8], stamp: Stamp, value: Option<&[u8]>, _: Origin) {
@@ -266,14 +270,14 @@ impl Records for RecordStore {
     }
 
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Stamp, Option<&[u8]>)) {
-        if let Some((stamp, value)) = self.records.get(key) {
+        if let Some((_, (stamp, value))) = self.records.get(key) {
             visit(*stamp, value.as_deref());
         }
     }
 
     fn scan(&self, after: Option<&[u8]>, visit: &mut VisitRecords<'_>) {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        for (key, (stamp, value)) in self.records.range::<[u8], _>((from, Bound::Unbounded)) {
+        for (key, (stamp, value)) in self.records.iter_from(from) {
             if !visit(key, *stamp, value.as_deref()) {
                 return;
             }
@@ -282,7 +286,7 @@ impl Records for RecordStore {
 
     fn purge(&mut self, key: &[u8]) {
         self.tombstones_of(key).remove(std::str::from_utf8(key).unwrap_or_default());
-        if let Some((stamp, value)) = self.records.remove(key) {
+        if let Some((_, (stamp, value))) = self.records.take(key) {
             if value.is_some() {
                 self.buckets.remove(key, stamp);
             }

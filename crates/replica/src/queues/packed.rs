@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 
 use crate::queues::backlog::ItemDeltaCodec;
+use crate::queues::item::QueueItem;
 use crate::queues::limits::QueueLimits;
 use crate::queues::pace::DeliveryRate;
 use crate::queues::queue::Queue;
@@ -45,6 +46,37 @@ impl SessionQueue {
         queue
     }
 
+    /// Appends items to a queue that is empty or packed, without unpacking it. Returns its earlier length. Returns `None` and
+    /// changes nothing if it would get too long for that form, or if `fits` refuses its new length and bytes.
+    #[inline]
+    pub fn append_packed(
+        &mut self,
+        items: impl ExactSizeIterator<Item = QueueItem>,
+        buffer: &mut Vec<u8>,
+        fits: impl FnOnce(u64, u64) -> bool,
+    ) -> Option<u64> {
+        let (mut next, handed, mut rest) = match self {
+            SessionQueue::Packed { next, handed, backlog } => (*next, *handed, &backlog[..]),
+            SessionQueue::Open(queue) if !queue.has_limits() => (queue.next, queue.handed, &[][..]),
+            SessionQueue::Open(_) => return None,
+        };
+        buffer.clear();
+        buffer.extend_from_slice(rest);
+        let (mut cursor, mut earlier, mut bytes) = (ItemDeltaCodec::default(), 0, 0);
+        while !rest.is_empty() {
+            (earlier, bytes) = (earlier + 1, bytes + cursor.decode_item(&mut rest)?.bytes());
+        }
+        let len = Some(earlier + items.len() as u64).filter(|len| *len <= PACKED_LEN_MAX)?;
+        for item in items {
+            cursor.encode_item(buffer, &QueueItem { position: next, ..item });
+            (next, bytes) = (next + 1, bytes + item.bytes());
+        }
+        fits(len, bytes).then(|| {
+            *self = SessionQueue::Packed { next, handed, backlog: buffer[..].into() };
+            earlier
+        })
+    }
+
     /// Packs the queue to save memory. Does nothing unless the queue is short and idle.
     pub fn pack(&mut self) {
         let SessionQueue::Open(queue) = self else { return };
@@ -64,4 +96,36 @@ fn unpack(next: u64, handed: u64, mut bytes: &[u8], limits: QueueLimits) -> Queu
     (queue.next, queue.handed, queue.limits) = (next, handed, limits);
     queue.backlog = std::iter::from_fn(|| cursor.decode_item(&mut bytes)).collect();
     queue
+}
+
+#[cfg(test)]
+mod tests {
+    use consensus::Blob;
+
+    use super::*;
+    use crate::queues::item::JournalMessage;
+    use crate::queues::queue::FlowControl;
+
+    #[test]
+    fn appending_to_the_packed_form_gives_the_same_queue() {
+        let item = |n: u64| {
+            let blob = Blob { address: 300 * n, len: 100, sum: n };
+            let stored = JournalMessage { blob, created: 9 * n, expiry: None, retained: None, qos: 1 };
+            QueueItem { stored: Some(stored), options: 1, ..QueueItem::default() }
+        };
+        let mut plain = Queue::default();
+        (plain.next, plain.handed) = (70, 60);
+        let (mut packed, buffer) = (SessionQueue::Open(plain.clone()), &mut Vec::new());
+        for (earlier, new) in [(0, 1), (1, 3), (4, 4)] {
+            let items = Vec::from_iter((earlier..earlier + new).map(item));
+            assert_eq!(packed.append_packed(items.iter().copied(), buffer, |_, _| false), None);
+            let fits = |len, bytes| (len, bytes) == (earlier + new, 100 * (earlier + new));
+            assert_eq!(packed.append_packed(items.iter().copied(), buffer, fits), Some(earlier));
+            items.into_iter().for_each(|item| _ = plain.push(item, FlowControl::Stopped));
+            let view = packed.view(QueueLimits::default);
+            assert!(view.iter(0).eq(plain.iter(0)) && (view.next, view.handed) == (plain.next, 60));
+        }
+        assert_eq!(packed.append_packed([item(9)].into_iter(), buffer, |_, _| true), None);
+        assert_eq!(SessionQueue::Open(plain).append_packed([item(9)].into_iter(), buffer, |_, _| true), None);
+    }
 }

@@ -395,6 +395,9 @@ impl Sessions {
                 self.date_next_item(target.session());
             }
             let like = QueueItem { options: options.pack(), affinity, ..QueueItem::default() };
+            if self.publish_to_short_queue(target.session(), messages, like) {
+                return;
+            }
             // A subgroup sees only about a twelfth of the subscribers of a broadcast.
             let is_shared =
                 targets * if self.group.is_subgroup() { SessionGroup::SUBGROUPS } else { 1 } >= SHARING_TARGETS_MIN;

@@ -21,7 +21,7 @@ use crate::queues::queue::{FlowControl, Queue};
 use crate::queues::room::QueueRoom;
 use crate::queues::walk::QueueOwner;
 use crate::request::{BacklogSize, ConnAddress};
-use crate::session::Session;
+use crate::session::{Session, limits_of};
 use crate::shortage::marks::Mark;
 
 /// A queue counts as crowded when it reaches this percentage of its byte limit.
@@ -92,10 +92,14 @@ impl QueueFill {
         let (len, bytes, limits) = (queue.len(), queue.bytes(), queue.limits.within(room));
         let in_flight = queue.window.len().min(limits.in_flight.into()) as u64;
         let is_full = limits.refuses && limits.are_reached(len - in_flight, bytes);
-        let is_crowded = is_full || (limits.bytes > 0 && bytes * 100 / CROWDED_PERCENT >= limits.bytes);
+        let is_crowded = is_full || crowds(bytes, limits);
         let (holds, has_shared) = (is_full && limits.holds(), queue.shared_group_count() > 0);
         QueueFill { len, bytes, is_crowded, is_full, holds, has_shared }
     }
+}
+
+fn crowds(bytes: u64, limits: QueueLimits) -> bool {
+    limits.bytes > 0 && bytes * 100 / CROWDED_PERCENT >= limits.bytes
 }
 
 /// Cuts a backlog to its limits after it has got `count` messages with `bytes`, and returns the number of dropped messages. Before
@@ -188,6 +192,34 @@ impl Sessions {
             self.report_drops(slot, items, DropReason::QueueFull);
         }
         result
+    }
+
+    /// Publishes messages to the short queue of an absent client, with the same result as [`Sessions::change_queue`] in a
+    /// fraction of its time. Returns false and changes nothing for other queues, and for one that would come near a limit.
+    #[inline]
+    pub(super) fn publish_to_short_queue(
+        &mut self,
+        slot: u32,
+        messages: &[ArrivingMessage<'_>],
+        like: QueueItem,
+    ) -> bool {
+        let session = &mut self.table[slot];
+        if session.is_attached() || session.kind() != Kind::Client {
+            return false;
+        }
+        let fits = |len, bytes| {
+            let limits = limits_of(session.rules, &session.facts).within(self.counters.room);
+            let is_short = |limit: u64| limit == 0 || len < limit;
+            [limits.count, limits.qos0.into(), session.rules.queue_max.into()].into_iter().all(is_short)
+                && !crowds(bytes, limits)
+        };
+        let items = messages.iter().map(|one| QueueItem { stored: Some(one.stored), ..like });
+        let Some(earlier) = session.queue.append_packed(items, &mut self.packing, fits) else { return false };
+        self.queued += messages.len() as u64;
+        self.queued_bytes += messages.iter().map(|one| u64::from(one.stored.blob.len)).sum::<u64>();
+        self.used_queues += u64::from(earlier == 0);
+        self.roster.touch(slot);
+        true
     }
 
     /// Changes the work queue of a shared group. Its length limit is that of one member, times the number of members.

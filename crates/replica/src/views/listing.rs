@@ -29,6 +29,9 @@ use crate::{Replica, Replicas, SessionGroup};
 /// Maximum number of sessions that one proposal ends. With the longest client ids such a proposal has 16 MiB.
 const ENDS_A_PROPOSAL: usize = 256;
 
+/// Selects topic filters.
+pub type FilterTest = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+
 /// A session that this node lists.
 struct ListedSession<'a> {
     session: &'a Session,
@@ -269,9 +272,17 @@ impl Replicas {
     }
 
     /// The filters for which no shard has a route, each with the last node of its session. In a divided cluster they are those of
-    /// the sessions that this node lists. The iterator may run on another thread.
-    pub fn routes(&self) -> impl Iterator<Item = (Arc<str>, NodeKey)> + Send + use<> {
-        self.all_participants().map(Replica::routes).collect::<Vec<_>>().into_iter().flatten()
+    /// the sessions that this node lists. The iterator may run on another thread, and has only the filters that are `wanted`.
+    pub fn routes(&self, wanted: FilterTest) -> impl Iterator<Item = (Arc<str>, NodeKey)> + Send + use<> {
+        Vec::from_iter(self.all_participants().map(|it| it.routes(wanted.clone()))).into_iter().flatten()
+    }
+
+    /// The last node of one session that has this filter, in the replicas of this node.
+    pub fn node_with_filter(&self, filter: &str) -> Option<NodeKey> {
+        self.all_participants().map(Replica::sessions).find_map(|Sessions { filters, table, .. }| {
+            let plain = filters.plain.find(filter).and_then(|id| filters.plain.members(id).first().copied());
+            Some(table[plain.or_else(|| Some(filters.groups.get(filter)?.nth(0)))?.session()].node)
+        })
     }
 
     /// The keys of the shared groups that have members in the replicas of this node. A key may occur several times.
@@ -446,7 +457,7 @@ impl Replica {
         self.sessions().detached.iter().filter(|(node, _)| self.lists_sessions_of(**node)).map(|(_, counts)| counts)
     }
 
-    fn routes(&self) -> impl Iterator<Item = (Arc<str>, NodeKey)> + Send + use<> {
+    fn routes(&self, wanted: FilterTest) -> impl Iterator<Item = (Arc<str>, NodeKey)> + Send + use<> {
         let (pages, own, is_subgroup) =
             (self.sessions().table.pages.clone(), self.node, self.session_group.is_subgroup());
         let others: Vec<NodeKey> = self.other_running_voters().collect();
@@ -459,7 +470,10 @@ impl Replica {
                 .subscriptions
                 .iter()
                 .filter(|s| !session.is_attached() || split_shared_filter(&s.filter).is_some());
-            unrouted.filter(|s| !is_marker(&s.filter)).map(|s| (s.filter.clone(), session.node)).collect()
+            unrouted
+                .filter(|s| wanted(&s.filter) && !is_marker(&s.filter))
+                .map(|s| (s.filter.clone(), session.node))
+                .collect()
         })
     }
 

@@ -4,6 +4,7 @@
 
 use std::hash::BuildHasher;
 use std::num::NonZeroU32;
+use std::ops::Range;
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
@@ -15,6 +16,7 @@ use super::table::{FilterId, Table};
 use super::{Destination, split_shared_filter};
 use crate::collections::shrink::remove_and_shrink;
 use crate::collections::slots::Slots;
+use crate::routing::groups::shared_key;
 use crate::session_group::SessionGroup;
 
 /// A change of an [`Interest`]. The same changes in the same order make the same table.
@@ -308,6 +310,36 @@ impl Interest {
         all.filter(|(_, share)| !share.is_absent)
     }
 
+    /// Returns a part of the list of routes for operators, and the length of that list. A route is a filter or the key of a shared
+    /// group, with a peer, with shard 0 for this node, or with [`Destination::LOG`] if no node has the route.
+    pub fn list(&self, part: Range<usize>) -> (Vec<(Arc<str>, Destination)>, usize) {
+        let (mut found, mut count, mut routes) = (Vec::new(), 0, Vec::new());
+        for (_, filter, entries) in self.table.iter() {
+            if matches!(entries, [InterestEntry::Destination { destination, .. }] if !self.is_masked(*destination))
+                && !part.contains(&count)
+            {
+                count += 1;
+                continue;
+            }
+            let shares = entries.iter().flat_map(|entry| self.entry_destinations(*entry)).filter(|it| !it.is_absent);
+            routes.extend(shares.map(|share| match share.destination {
+                log if log.is_log() => (share.group, Destination::LOG),
+                peer if peer.is_peer() => (share.group, peer),
+                _ => (share.group, Destination::shard(0)),
+            }));
+            routes.sort_unstable();
+            routes.dedup_by(|later, earlier| later == earlier || (later.0 == earlier.0 && later.1.is_log()));
+            for (group, destination) in routes.drain(..) {
+                if part.contains(&count) {
+                    let key = group.map(|group| shared_key(self.group_name(group), filter).into());
+                    found.push((key.unwrap_or_else(|| filter.into()), destination));
+                }
+                count += 1;
+            }
+        }
+        (found, count)
+    }
+
     /// The number of entries, including the entries of unavailable destinations.
     pub fn len(&self) -> usize {
         self.table.members_len() - self.groups.groups.len() + self.groups.destinations
@@ -497,6 +529,23 @@ mod tests {
         });
         found.sort();
         found
+    }
+
+    #[test]
+    fn the_list_has_a_route_once_for_each_node_and_the_raft_log_only_for_others() {
+        let (own, peer, down, log) =
+            (Destination::shard(0), Destination::peer(0), Destination::peer(1), Destination::LOG);
+        let (mut interest, acknowledged) = (Interest::new(1), Destination::log_acknowledged(SessionGroup::UNDIVIDED));
+        let plain =
+            [(own, "a"), (Destination::shard(1), "a"), (peer, "a"), (log, "a"), (down, "b"), (acknowledged, "c")];
+        let shared = [members(log, "$share/g/a", 1), members(peer, "$queue/d", 2), members(log, "$queue/d", 1)];
+        let last = [add(Destination::shard(1), "e"), Change::Mask { destination: down }];
+        plain.map(|(at, filter)| add(at, filter)).iter().chain(&shared).chain(&last).for_each(|it| interest.apply(it));
+        let all = [("a", own), ("a", peer), ("$share/g/a", log), ("c", log), ("$queue/d", peer), ("e", own)];
+        let all = all.map(|(filter, at)| (Arc::<str>::from(filter), at));
+        for part in [0..6, 1..3, 3..4, 5..6, 6..6] {
+            assert_eq!(interest.list(part.clone()), (all[part].to_vec(), 6));
+        }
     }
 
     #[test]

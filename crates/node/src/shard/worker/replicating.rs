@@ -45,7 +45,7 @@ pub(super) fn needs_replica(message: &ShardMessage) -> bool {
             )
             | ShardMessage::Command(
                 TakeDrops(_)
-                    | ReplicatedRoutes(_)
+                    | ReplicatedRoutes(..)
                     | Configure { .. }
                     | ShardCommand::RenewQueueLimits(..)
                     | DurableSessions(_)
