@@ -7,9 +7,6 @@ use std::time::Duration;
 
 use crate::node::Node;
 
-/// The unit of CPU times in `/proc`.
-const TICK: Duration = Duration::from_millis(10);
-
 /// Fails with `TIMED=1` if something has taken too long.
 #[track_caller]
 pub fn on_a_quiet_machine(took: Duration, limit: Duration) {
@@ -25,17 +22,23 @@ impl CpuTimes {
     pub fn of(node: &Node) -> CpuTimes {
         let threads = fs::read_dir(format!("/proc/{}/task", node.pid())).expect("the node runs").flatten();
         let read = |thread: fs::DirEntry| {
-            let stat = fs::read_to_string(thread.path().join("stat")).ok()?;
-            let user_and_system = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(2);
-            let ticks: u32 = user_and_system.map(|ticks| ticks.parse::<u32>().expect("a number")).sum();
-            Some((thread.file_name().into_string().ok()?, TICK * ticks))
+            let nanos = fs::read_to_string(thread.path().join("schedstat")).ok()?.split(' ').next()?.parse().ok()?;
+            Some((thread.file_name().into_string().ok()?, Duration::from_nanos(nanos)))
         };
         CpuTimes(threads.filter_map(read).collect())
     }
 
     /// Returns the time that the busiest thread has used since then. No machine could have done that work sooner.
     pub fn longest_since(&self, node: &Node) -> Duration {
+        self.each_since(node).max().expect("a process has a thread")
+    }
+
+    pub fn sum_since(&self, node: &Node) -> Duration {
+        self.each_since(node).sum()
+    }
+
+    fn each_since(&self, node: &Node) -> impl Iterator<Item = Duration> {
         let used = |(id, now): (String, Duration)| now.saturating_sub(self.0.get(&id).copied().unwrap_or_default());
-        CpuTimes::of(node).0.into_iter().map(used).max().expect("a process has a thread")
+        CpuTimes::of(node).0.into_iter().map(used)
     }
 }

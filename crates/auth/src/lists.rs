@@ -17,11 +17,12 @@ mod tests;
 pub mod user_file;
 mod users;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use model::access::rules::{Operations, Topics, filter_covers};
 use model::access::{AclSubject, Denials, Operation, ReadRules, Verdict};
+use model::collections::sorted::SortedSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -139,10 +140,6 @@ impl<T> ByName<T> {
         self.0.get_mut(&kind)?.remove(name)
     }
 
-    fn names(&self, kind: Kind) -> impl Iterator<Item = &str> {
-        self.0.get(&kind).into_iter().flat_map(HashMap::keys).map(|name| &**name)
-    }
-
     fn len(&self) -> usize {
         self.0.values().map(HashMap::len).sum()
     }
@@ -184,6 +181,8 @@ pub struct Lists {
     digests: Digests,
     acl: ByName<Acl>,
     acl_lists: ByName<StoredList>,
+    /// The names in `acl` or `acl_lists`, each with the number of its entries that count.
+    acl_holders: BTreeMap<Kind, SortedSet<(Arc<str>, usize)>>,
     acl_counts: TenantCounts,
     tenants: Tenants,
     pub latches: Latches,
@@ -339,12 +338,20 @@ impl Lists {
         self.acl_counts.of(tenant)
     }
 
-    /// Returns the sorted names of a kind that have ACL entries or a list.
-    pub fn acl_holders(&self, kind: Kind) -> Vec<&str> {
-        let mut names: Vec<&str> = self.acl.names(kind).chain(self.acl_lists.names(kind)).collect();
-        names.sort_unstable();
-        names.dedup();
-        names
+    /// Returns the sorted names of a kind that have ACL entries or a list, each with the length of [`Lists::acl_entries_of_name`].
+    pub fn acl_holders(&self, kind: Kind) -> impl DoubleEndedIterator<Item = (&str, usize)> {
+        self.acl_holders.get(&kind).into_iter().flat_map(SortedSet::iter).map(|(name, count)| (&**name, *count))
+    }
+
+    /// Updates the counts after a change of a name, which had this [`Lists::acl_count`].
+    fn recount_acl(&mut self, kind: Kind, name: &str, before: usize) {
+        let (stored, list) = (self.acl_count(kind, name), self.acl_lists.get(kind, name));
+        self.acl_counts.change(name, before, stored);
+        let single =
+            self.acl.get(kind, name).map_or(0, |acl| list.map_or(acl.len(), |it| acl.count_after(it.created_at)));
+        let (count, holders) =
+            (single + list.map_or(0, |it| it.entries.len()), self.acl_holders.entry(kind).or_default());
+        _ = if stored == 0 { holders.take(name.as_bytes()) } else { holders.replace((name.into(), count)) };
     }
 
     /// True if a record from a file can be applied, and a login can afford its hash.
@@ -419,7 +426,7 @@ impl Lists {
                 self.close_acl_for(name, list.iter().flat_map(|list| &list.entries));
                 let before = self.acl_count(kind, name);
                 self.acl_lists.set(kind, name, list);
-                self.acl_counts.change(name, before, self.acl_count(kind, name));
+                self.recount_acl(kind, name, before);
                 Some(ListChange::Acl)
             }
             (ACL_ENTRY, _) => {
@@ -431,7 +438,7 @@ impl Lists {
                 self.close_acl_for(name, entry.iter());
                 entry.into_iter().for_each(|entry| acl.insert(entry));
                 self.acl.set(kind, name, Some(acl).filter(|acl| !acl.is_empty()));
-                self.acl_counts.change(name, before, self.acl_count(kind, name));
+                self.recount_acl(kind, name, before);
                 Some(ListChange::Acl)
             }
             _ => None,

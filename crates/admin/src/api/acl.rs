@@ -196,26 +196,37 @@ async fn rules(admin: &Admin, request: Request) -> Result<Answer> {
         if is_list_of_4_4 && is_paged { request.page_with_default_limit(CLASSIC_LIMIT)? } else { request.page()? };
     let node = &admin.node;
     let lists = node.access_control().lists();
-    let mut all: Vec<(Kind, &str, &AclEntry)> = Vec::new();
+    let is_filtered = FILTERS.iter().any(|filter| request.query(filter).is_some());
+    let part = if is_paged && !is_filtered { page.range() } else { 0..usize::MAX };
+    let (mut all, mut count) = (Vec::new(), 0);
     for of in [Kind::ClientId, Kind::Username, Kind::All].into_iter().filter(|of| kind.is_none_or(|kind| kind == *of)) {
-        for who in name.as_deref().map_or_else(|| acl::holders(&lists, &request.namespace, of), |name| vec![name]) {
-            all.extend(lists.acl_entries_of_name(of, &request.namespace.qualify(who)).map(|entry| (of, who, entry)));
+        let entries_of = |who| lists.acl_entries_of_name(of, &request.namespace.qualify(who));
+        let mut add = |(who, len): (_, usize)| {
+            if count < part.end && part.start < count + len {
+                let wanted = entries_of(who).take(part.end - count).skip(part.start.saturating_sub(count));
+                all.extend(wanted.map(|entry| (of, who, entry)));
+            }
+            count += len;
+        };
+        match name.as_deref() {
+            Some(name) => add((name, entries_of(name).count())),
+            None => acl::holders(&lists, &request.namespace, of).for_each(add),
         }
     }
     if !is_paged {
-        page.limit = page.limit.max(all.len());
+        page.limit = page.limit.max(count);
     }
     let listed = |(kind, name, rule)| ListedRule {
         rule: AclRule::new(kind, name, rule),
         all: (kind == Kind::All).then_some("$all"),
     };
-    if FILTERS.iter().any(|filter| request.query(filter).is_some()) {
+    if is_filtered {
         let all = Vec::from_iter(all.into_iter().map(listed));
         drop(lists);
         let found = Vec::from_iter(all.into_iter().filter(|rule| matches_filters(&json!(rule), &request)));
         return Answer::list(&page.select_from(found.into_iter()), page);
     }
-    let listing = page.select_from(all.into_iter()).map(listed);
+    let listing = Listing { items: all, count }.map(listed);
     drop(lists);
     Answer::list(&listing, page)
 }

@@ -308,8 +308,7 @@ pub async fn list_routes(
     let status = node.cluster_status().await;
     silent::record_missing_nodes(status.stopped_nodes);
     if topic.is_none() && wanted_node.is_none() && namespace.is_platform() && node.route_table_len() > SORTED_MAX {
-        let part = page.skip()..page.skip().saturating_add(page.limit);
-        let (routes, count) = node.route_table_part(part, &status.running_nodes).await;
+        let (routes, count) = node.route_table_part(page.range(), &status.running_nodes).await;
         let items = routes.into_iter().map(|(filter, node)| Route { topic: shown(&filter).to_owned(), node }).collect();
         return Ok(Listing { items, count });
     }

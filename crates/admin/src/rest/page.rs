@@ -1,5 +1,7 @@
 //! Pages of long lists.
 
+use std::ops::Range;
+
 /// A part of a long list: `_page` and `_limit` of the REST API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Page {
@@ -18,10 +20,25 @@ impl Page {
         self.page.saturating_sub(1).saturating_mul(self.limit)
     }
 
+    /// The positions of its items in the list.
+    pub fn range(self) -> Range<usize> {
+        self.skip()..self.skip().saturating_add(self.limit)
+    }
+
     /// Cuts this page out of a complete list.
     pub fn select_from<T>(self, items: impl ExactSizeIterator<Item = T>) -> Listing<T> {
         let count = items.len();
         Listing { items: items.skip(self.skip()).take(self.limit).collect(), count }
+    }
+
+    /// Like [`Page::select_from`], for a list of unknown length. It keeps only the items of the page.
+    pub fn select_counting<T>(self, all: impl Iterator<Item = T>) -> Listing<T> {
+        let (mut items, part) = (Vec::new(), self.range());
+        let count = all.fold(0, |at, item| {
+            items.extend(part.contains(&at).then_some(item));
+            at + 1
+        });
+        Listing { items, count }
     }
 }
 

@@ -24,6 +24,13 @@ impl Acl {
         if self.times.is_empty() { self.runs.iter().map(Vec::len).sum() } else { self.times.len() }
     }
 
+    /// The number of entries that were created after a time.
+    pub fn count_after(&self, time: u64) -> usize {
+        let newer = &self.runs[self.runs.partition_point(|run| last_entry_of_chunk(run).created_at <= time)..];
+        let older = newer.first().map_or(0, |run| run.partition_point(|entry| entry.created_at <= time));
+        newer.iter().map(Vec::len).sum::<usize>() - older
+    }
+
     pub fn newest_first(&self) -> impl Iterator<Item = &AclEntry> {
         self.runs.iter().flatten().rev()
     }
