@@ -46,7 +46,7 @@ pub enum ShardInput {
     ExclusiveEnded { ticket: Ticket, filter: Arc<str> },
     /// A new value of [`broker::StorageEffects::needs_receipts`].
     ReceiptsNeeded(bool),
-    /// Retained messages are as safe as their acknowledgements demand, or are refused.
+    /// Retained or delayed messages are as safe as their acknowledgements demand, or are refused.
     Retained(Vec<Ticket>, Reason),
 }
 

@@ -94,9 +94,9 @@ impl DelayedStore {
         Ok(())
     }
 
-    /// Stores a message until it is due. `then` is called when the message is on disk, and synced if the Raft log has a
-    /// copy. Returns `false` if the store is full.
-    pub fn write(self: &Arc<Self>, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, then: Callback) -> bool {
+    /// Stores a message until it is due. It is committed with the next job of the disk thread, so the caller has to wait for that
+    /// thread: see [`DelayedStore::needs_sync`]. Returns `false` if the store is full.
+    pub fn write(self: &Arc<Self>, message: &MessageRef<'_>, due: Epoch, stamp: Stamp) -> bool {
         let one_more = |count| (count < self.messages_max.load(Ordering::Relaxed)).then_some(count + 1);
         if self.count.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_err() {
             return false;
@@ -106,15 +106,15 @@ impl DelayedStore {
         let mut value = Vec::with_capacity(message.encoded_bytes());
         message.encode(&mut value);
         let delayed = Arc::clone(self);
-        let needs_sync = self.has_copies && needs_sync(message.qos);
-        let (on_synced, on_written) = if needs_sync { (Some(then), None) } else { (None, Some(then)) };
-        let done = Box::new(move || {
-            delayed.update_earliest_key(key);
-            on_written.into_iter().for_each(|then| then());
-        });
-        self.write_change(Change::Put { key: key.to_be_bytes().into(), value: value.into() }, Some(done));
-        on_synced.into_iter().for_each(|then| self.disk.sync(then));
+        let change = Change::Put { key: key.to_be_bytes().into(), value: value.into() };
+        let done: Option<Callback> = Some(Box::new(move || delayed.update_earliest_key(key)));
+        self.disk.queue(RecordWrite { space: self.space.clone(), change, done });
         true
+    }
+
+    /// True if the acknowledgement of a message waits for a sync, because the Raft log has a copy. Others wait for their commit.
+    pub fn needs_sync(&self, message: &MessageRef<'_>) -> bool {
+        self.has_copies && needs_sync(message.qos)
     }
 
     /// Lists stored delayed messages in the order in which they are due.
@@ -319,12 +319,8 @@ mod tests {
         let mut stamps = 0;
         let mut write = async |topic: &str, due: u64| {
             stamps += 1;
-            let (done, stored) = oneshot::channel();
-            let then = Box::new(move || {
-                let _ = done.send(());
-            });
-            let is_accepted = delayed.write(&message(topic), Epoch(due), Stamp { time: stamps, node: 0 }, then);
-            stored.await.is_ok() && is_accepted
+            let is_accepted = delayed.write(&message(topic), Epoch(due), Stamp { time: stamps, node: 0 });
+            delayed.wait_for_pending_writes().await.is_some() && is_accepted
         };
         for (topic, due) in [("c", 300), ("a", 100), ("b", 100), ("d", 400)] {
             assert!(write(topic, due).await);
@@ -363,8 +359,12 @@ mod tests {
         for n in 1..=3 {
             let (disk, done) = (thread.disk(), done.clone());
             let then = Box::new(move || _ = done.send(disk.sync_times().counts.iter().sum::<u64>()));
-            assert!(delayed.write(&message("t"), Epoch(9), Stamp { time: n, node: 0 }, then));
+            assert!(
+                delayed.write(&message("t"), Epoch(9), Stamp { time: n, node: 0 }) && delayed.needs_sync(&message("t"))
+            );
+            thread.disk().sync(then);
             assert!(stored.recv().expect("it is stored") >= n);
+            assert_eq!(delayed.list_waiting(0, 9).expect("reads").len() as u64, n);
         }
         thread.stop();
     }
@@ -376,7 +376,7 @@ mod tests {
         let thread = platform::disk::start(store.clone()).expect("starts");
         let delayed = Arc::new(DelayedStore::open(&store, thread.disk(), None).expect("opens"));
         for n in 0..600 {
-            assert!(delayed.write(&message("t"), Epoch(9), Stamp { time: n, node: 0 }, Box::new(|| ())));
+            assert!(delayed.write(&message("t"), Epoch(9), Stamp { time: n, node: 0 }));
         }
         // This commits all writes.
         thread.stop();

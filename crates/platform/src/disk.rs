@@ -127,6 +127,12 @@ impl Disk {
         self.jobs.send_sized(DiskJob::Write(write), bytes);
     }
 
+    /// Like [`Disk::write`], without waking the thread. The change is committed with the next job.
+    pub fn queue(&self, write: RecordWrite) {
+        let bytes = write.change.bytes();
+        self.jobs.queue_sized(DiskJob::Write(write), bytes);
+    }
+
     /// Passes the log of retained messages to the disk thread. Call it before the first change of a retained message.
     pub fn attach_retained_log(&self, log: RetainedLog) {
         self.jobs.send(DiskJob::Attach(Box::new(log)));
@@ -381,7 +387,7 @@ fn run(store: &Store, inbox: &Inbox<DiskJob>, status: &DiskThreadState) {
                 synced = unsynced.sync(store, status);
             }
             match synced {
-                Ok(()) => on_synced.drain(..).for_each(|done| done()),
+                Ok(()) => inbox::defer_wake_ups(|| on_synced.drain(..).for_each(|done| done())),
                 Err(error) => {
                     let bytes = unsynced.all_bytes();
                     tracing::error!(%error, bytes, "records are not on the disk: a power cut now would lose them");

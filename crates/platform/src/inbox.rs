@@ -98,12 +98,15 @@ impl<T> Sender<T> {
 
     /// Sends an item that counts as `bytes` in [`Sender::bytes_waiting`] until the owner takes it.
     pub fn send_sized(&self, item: T, bytes: usize) {
-        {
-            let mut items = self.0.items.lock();
-            items.push(item);
-            self.0.bytes.fetch_add(bytes, Ordering::Relaxed);
-        }
+        self.queue_sized(item, bytes);
         self.wake_owner();
+    }
+
+    /// Like [`Sender::send_sized`], but the owner takes the item only when something else wakes it.
+    pub fn queue_sized(&self, item: T, bytes: usize) {
+        let mut items = self.0.items.lock();
+        items.push(item);
+        self.0.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Sends an item that can wait for the owner's timer. The owner is woken only if it has none.

@@ -11,9 +11,10 @@ use serde_json::json;
 use super::logins::{FAST_HASH, add_users, announce_with, open_as, password, restart, username};
 use super::views::median_ms;
 use crate::blocking::BlockingConnection;
-use crate::clients::{TURN, await_packets, own_topic, publish, random_message};
+use crate::clients::{TURN, await_packets, client_id, open, own_topic, publish, random_message};
 use crate::cluster::{ApiConnection, Cluster, Setup};
 use crate::daemon::{Daemon, retry, retry_for};
+use crate::fleet::ClientSpec;
 use crate::load::{Load, Metric, Metrics, RunOptions, label, lower, micros, millis, noted, ratio, repeat, table};
 use crate::wire::{self, Connect, Packet, Version};
 use crate::{Fallible, process};
@@ -215,9 +216,9 @@ fn save(options: &RunOptions, cluster: &mut Cluster) -> Fallible<Metrics> {
     })
 }
 
-/// 200 messages are in flight by MQTT, and one by REST.
+/// Each of 200 devices has one message in flight. REST has one caller.
 fn ways(options: &RunOptions, cluster: &mut Cluster) -> Fallible<Metrics> {
-    let (node, count) = (&cluster.nodes[0], options.count(20_000));
+    let (node, count) = (&cluster.nodes[0], options.count(20_000).next_multiple_of(BATCH));
     retry(|| node.control(&["streams", "create", "meters", "bench/#"]))?;
     node.control(&["modules", "load", "emqx_mod_delayed"])?;
     let cpu = |work: &mut dyn FnMut() -> Fallible<()>| -> Fallible<f64> {
@@ -226,7 +227,18 @@ fn ways(options: &RunOptions, cluster: &mut Cluster) -> Fallible<Metrics> {
         process::await_quiet(&options.brokers)?;
         Ok(micros(options.cpu()? - before) / count as f64)
     };
-    let by_mqtt = |topic| cpu(&mut || publish(node.address(), 0..count, 200, |_| random_message(topic, 100)));
+    let open = |n| open(node.address(), &ClientSpec::clean(client_id(n)));
+    let mut devices = (0..BATCH).map(open).collect::<std::io::Result<Vec<_>>>()?;
+    let mut by_mqtt = |topic| {
+        let mut round = || -> Fallible<()> {
+            for device in &mut devices {
+                random_message(topic, 100).write(&mut device.out, 1);
+                device.flush()?;
+            }
+            devices.iter_mut().try_for_each(|it| await_packets(it, 1, |packet| matches!(packet, Packet::Ack { .. })))
+        };
+        cpu(&mut || (0..count / BATCH).try_for_each(|_| round()))
+    };
     let (mut api, message) = (ApiConnection::open(node)?, json!({"topic": "t", "qos": 1, "payload": "x".repeat(100)}));
     let mut post = || match api.post("/api/v4/mqtt/publish", &message)? {
         answer if answer.starts_with(r#"{"code":0"#) => Ok(()),

@@ -24,7 +24,6 @@ use control::lifecycle::LifecyclePhase;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Frame, Message, MessageRef, Now, QoS, Version};
 use platform::Clock;
-use platform::disk::Callback;
 
 use super::SharedNodeState;
 use super::denials::DenialTable;
@@ -33,7 +32,7 @@ use super::frame_batch::FrameBatch;
 use super::history::{ConnectionHistory, PastEvent, PastEventKind};
 use super::lanes::Lanes;
 use super::latency::LatencyMeter;
-use super::message::{BufferPoolPolicy, ShardHandle, ShardMessage, ShardNotification};
+use super::message::{BufferPoolPolicy, ShardHandle, ShardNotification};
 use super::metering::Metering;
 use super::observers::Observers;
 use super::output::{InputPause, Outputs};
@@ -166,12 +165,6 @@ impl ShardEffects {
 
     fn route_sync_scope(&self, wanted: RouteSyncScope) -> Option<RouteSyncScope> {
         control::route_sync_scope(wanted, self.shared.has_peers.load(Ordering::Relaxed), self.shared.shards)
-    }
-
-    /// Returns a callback for the end of a disk write. It releases the acknowledgement (`ticket`) that waits for this write.
-    fn release_ticket_callback(&self, ticket: Ticket) -> Callback {
-        let sender = self.siblings[usize::from(self.destination.number())].sender.clone();
-        Box::new(move || sender.send(ShardMessage::Release(ticket, mqtt::Reason::Success)))
     }
 
     /// Counts and reports a message that the shard thread drops while it executes an effect of the state machine.
@@ -545,7 +538,12 @@ impl StorageEffects for ShardEffects {
             meter.record_hit(Limit::DelayedMessages);
             return false;
         }
-        let then = self.release_ticket_callback(ticket);
-        self.shared.delayed.write(message, due, stamp, then)
+        let is_stored = self.shared.delayed.write(message, due, stamp);
+        if is_stored && self.shared.delayed.needs_sync(message) {
+            self.retaining.unsynced.push(ticket);
+        } else if is_stored {
+            self.retaining.add(Some(ticket));
+        }
+        is_stored
     }
 }

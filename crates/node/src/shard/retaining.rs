@@ -1,4 +1,4 @@
-//! Batches the disk writes of a shard's retained messages: one wake-up of the disk thread and one answer per loop iteration. The
+//! Batches the disk writes of a shard's retained and delayed messages: one wake-up of the disk thread and one answer per loop iteration. The
 //! messages of many quiet clients also share their syncs, in rounds on a grid of the wall clock
 //! (decisions/sessions.md#receipts-for-retained-messages-and-access-changes).
 

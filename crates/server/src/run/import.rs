@@ -181,7 +181,7 @@ fn store_all(
         // again.
         let is_wanted = is_new || message.due > now;
         let stamp = Stamp { time: message.id, node: 0 };
-        let is_stored = is_wanted && delayed.write(&message.message.view(), message.due, stamp, Box::new(|| ()));
+        let is_stored = is_wanted && delayed.write(&message.message.view(), message.due, stamp);
         stored.delayed_messages += usize::from(is_stored);
     }
     let logged =

@@ -195,7 +195,7 @@ fn store_delayed_messages(messages: &[DelayedMessage], delayed: &Arc<DelayedStor
         let key = broker::delayed::key(*due, stamp);
         // A start that has failed may have stored the message, which must not count twice.
         let _ = delayed.delete(key);
-        delayed.write(&message.view(), *due, stamp, Box::new(|| ())).then_some(key)
+        delayed.write(&message.view(), *due, stamp).then_some(key)
     };
     let keys: Vec<Key> = messages.iter().filter_map(store).collect();
     if keys.len() < messages.len() {
