@@ -17,7 +17,7 @@ const QUERIES = {
   'offline messages': 'guide/sessions',
   max_inflight: 'reference/settings',
   'cluster.name': 'reference/settings',
-  replay: 'limits',
+  replay: 'guide/replays',
   docker: 'guide/install',
   helm: 'guide/kubernetes',
   zone: 'guide/listeners',
