@@ -146,6 +146,7 @@ nav:
       - reference/rule-sql.md
       - reference/rule-actions.md
       - reference/metrics.md
+      - reference/alarms.md
       - Details:
           - reference/details/access.md
           - reference/details/back-ends.md

@@ -112,14 +112,6 @@ const reasons = [
 ];
 for (const word of reasons) if (!entries.includes(word)) faults.push(`a reason to end a connection: no Chinese for "${word}"`);
 
-// The second file also has the alarms that are only warnings. Its last tables list the causes of drops.
-const alarms = [
-  ...wordsOf("node/src/alarms/problems.rs", /\bproblem_kind\(\s*"(\w+)"/g),
-  ...wordsOf("../docs/guide/alarms.md", /(?<=^\| (?:`[^`]+`, )*)`([a-z_]+)[`/](?=[\s\S]*\| `messages_dropped\/)/gm),
-];
-const kinds = wordsOf("dashboard/pages/views/alarms/kinds.js", /^ +(\w+): /gm);
-for (const name of new Set(alarms)) if (!kinds.includes(name)) faults.push(`views/alarms/kinds.js lacks the alarm ${name}`);
-
 for (const fault of faults) console.error(fault);
 if (faults.length > 0) console.error("Add each text to reports.js or causes.js in crates/dashboard/pages/zh.");
 process.exitCode = faults.length > 0 ? 1 : 0;

@@ -6,15 +6,13 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use node::Node;
 use node::registrations::RegistrationRecord;
+use node::{AlarmKind, Node};
 use platform::Clock;
 use protocols::lwm2m::store::{Query, Record, Store, name_from_key, stable_hash};
 use serde_json::json;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-const FULL_ALARM: &str = "lwm2m_store_full";
-const MISMATCH_ALARM: &str = "lwm2m_identity_mismatch";
 /// Maximum size of a record. The limit is needed because each change writes the whole record to all nodes.
 const RECORD_BYTES_MAX: usize = 256 << 10;
 /// At this size of unfinished writes, registrations and updates have to wait. Each write counts as its body plus
@@ -87,7 +85,7 @@ impl ClusterRegistrationStore {
         if is_full {
             self.full_at = Some(Instant::now());
         } else if old_bytes.is_none() && self.full_at.take_if(|at| at.elapsed() >= FULL_ALARM_MIN).is_some() {
-            self.node.alarms().deactivate(FULL_ALARM);
+            self.node.alarms().deactivate(AlarmKind::Lwm2mStoreFull);
         }
         if !is_full && bytes <= RECORD_BYTES_MAX {
             return true;
@@ -97,7 +95,8 @@ impl ClusterRegistrationStore {
             if is_full {
                 let message =
                     "LwM2M registrations are not stored, as lwm2m.max_stored_bytes is reached or the disk is behind";
-                self.node.alarms().activate(FULL_ALARM, json!({ "limit": self.bytes_max }), message.into());
+                let details = json!({ "limit": self.bytes_max });
+                self.node.alarms().activate(AlarmKind::Lwm2mStoreFull, details, message.into());
             } else {
                 tracing::warn!(
                     endpoint = name_from_key(&record.key),
@@ -186,14 +185,15 @@ impl Store for ClusterRegistrationStore {
         let message = format!(
             "The LwM2M device {endpoint} has registered with the DTLS identity {identity}. Set lwm2m.check_identity to on or off"
         );
-        self.node.alarms().activate(MISMATCH_ALARM, json!({ "endpoint": endpoint, "identity": identity }), message);
+        let details = json!({ "endpoint": endpoint, "identity": identity });
+        self.node.alarms().activate(AlarmKind::Lwm2mIdentityMismatch, details, message);
     }
 }
 
 impl Drop for ClusterRegistrationStore {
     /// Clears the alarms. A restarted gateway may have other settings, and raises them again if needed.
     fn drop(&mut self) {
-        for alarm in [FULL_ALARM, MISMATCH_ALARM] {
+        for alarm in [AlarmKind::Lwm2mStoreFull, AlarmKind::Lwm2mIdentityMismatch] {
             self.node.alarms().deactivate(alarm);
         }
     }

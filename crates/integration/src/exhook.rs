@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use node::{Node, ObserverHandle};
+use node::{AlarmKind, Node, ObserverHandle};
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -263,7 +263,7 @@ impl ExHook {
 
     fn remove_server(&self, state: &mut State, name: &str) -> Option<EnabledServer> {
         state.tasks.remove(name)?.abort();
-        self.node.alarms().deactivate(&alarm_name(name));
+        self.node.alarms().deactivate(AlarmKind::HookServerDown.of(name));
         state.members.remove(name)
     }
 
@@ -320,7 +320,7 @@ impl ExHook {
     }
 
     async fn maintain_alarm(&self, server: &Server) {
-        let (Server { name, url, .. }, alarm) = (server, alarm_name(&server.name));
+        let (Server { name, url, .. }, alarm) = (server, AlarmKind::HookServerDown.of(&server.name));
         loop {
             match server.error() {
                 Some(error) => {
@@ -333,10 +333,6 @@ impl ExHook {
             server.error_changed.notified().await;
         }
     }
-}
-
-fn alarm_name(server: &str) -> String {
-    format!("hook_server_down/{server}")
 }
 
 fn status(server: &Server, member: Option<&EnabledServer>) -> HookServerStatus {

@@ -8,7 +8,7 @@ mod sink;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use node::{Node, ObserverHandle};
+use node::{AlarmKind, Node, ObserverHandle};
 use parking_lot::Mutex;
 use serde_json::json;
 
@@ -20,7 +20,6 @@ use observer::{Counts, WebHookObserver};
 
 /// The name of the queue in alarms and metrics, and of its directory.
 const QUEUE: &str = "web_hook";
-const ALARM: &str = "web_hook_invalid";
 
 /// The web hook plugin of a node. This value exists whether or not the plugin is loaded.
 pub struct WebHook {
@@ -107,9 +106,10 @@ impl WebHook {
     fn update_error_alarm(&self, outcome: Result<(), String>) {
         if let Err(why) = &outcome {
             tracing::error!(why, "emqx_web_hook posts no events until its settings are corrected and it is reloaded");
-            self.node.alarms().update(ALARM, json!({ "error": why }), format!("The web hook posts no events: {why}"));
+            let message = format!("The web hook posts no events: {why}");
+            self.node.alarms().update(AlarmKind::WebHookInvalid, json!({ "error": why }), message);
         } else {
-            self.node.alarms().deactivate(ALARM);
+            self.node.alarms().deactivate(AlarmKind::WebHookInvalid);
         }
         self.state.lock().error = outcome.err();
     }

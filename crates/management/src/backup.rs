@@ -19,7 +19,7 @@ pub mod state;
 mod taps;
 pub mod target;
 
-use node::{BACKUP, RESTORED};
+use node::{AlarmKind, BACKUP, RESTORED};
 
 use crate::{Admin, query_table};
 use spans::Span;
@@ -58,12 +58,12 @@ pub async fn keep_house(admin: &Admin) {
             admin.integration.delivery.hold(is_paused);
             if is_paused {
                 let message = "Sinks, sources, bridges and backups are paused after a restore: flockmq backup resume";
-                node.alarms().activate(PAUSE_ALARM, serde_json::json!({}), message.into());
+                node.alarms().activate(AlarmKind::RestorePaused, serde_json::json!({}), message.into());
             } else {
-                node.alarms().deactivate(PAUSE_ALARM);
+                node.alarms().deactivate(AlarmKind::RestorePaused);
                 // Only the restored node has the file. Its alarm says no more than that the old voters are gone.
                 if std::fs::remove_file(node.settings().node.data_dir.join(restore::RESTORED_FILE)).is_ok() {
-                    node.alarms().deactivate("sessions_recovered");
+                    node.alarms().deactivate(AlarmKind::SessionsRecovered);
                 }
             }
         }
@@ -71,8 +71,6 @@ pub async fn keep_house(admin: &Admin) {
         let _ = tokio::time::timeout(taps::IDLE_LIMIT, has_news.notified()).await;
     }
 }
-
-const PAUSE_ALARM: &str = "restore_paused";
 
 /// Ends the pause after a restore in the whole cluster. Returns false if the disk is stuck.
 pub async fn resume(admin: &Admin) -> bool {

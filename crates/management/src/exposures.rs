@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use auth::{AccountKind, Sources, passwords};
 use config::Settings;
-use node::Node;
+use node::{AlarmKind, Node};
 use platform::Clock;
 use security::{Finding, PUBLIC_PASSWORD, Report, Setup};
 use serde_json::json;
@@ -96,12 +96,13 @@ pub async fn maintain_alarms(node: Arc<Node>) {
         let snapshot = Snapshot::of(&node);
         let (examined, digest) = (Arc::downgrade(&snapshot.sources), snapshot.replaced_acl_digest.clone());
         let findings = snapshot.findings().await;
-        let now: Vec<_> = findings.iter().filter_map(|it| Some((it.alarm.clone()?, it.to_string()))).collect();
+        let cause_of = |it: &Finding| Some(it.alarm.as_ref()?.trim_start_matches(Finding::ALARM).to_owned());
+        let now: Vec<_> = findings.iter().filter_map(|it| Some((cause_of(it)?, it.to_string()))).collect();
         for (ended, _) in before.iter().filter(|(old, _)| now.iter().all(|(new, _)| new != old)) {
-            node.alarms().deactivate(ended);
+            node.alarms().deactivate(AlarmKind::OpenAccess.of(ended));
         }
-        for (name, text) in now.iter().filter(|new| !before.contains(new)) {
-            node.alarms().update(name, json!({"cause": name.trim_start_matches(Finding::ALARM)}), text.clone());
+        for (cause, text) in now.iter().filter(|new| !before.contains(new)) {
+            node.alarms().update(AlarmKind::OpenAccess.of(cause), json!({"cause": cause}), text.clone());
         }
         before = now;
         while examined.as_ptr() == Arc::as_ptr(&node.access_control().sources()) && digest == node.replaced_acl_digest()

@@ -18,8 +18,8 @@ use net::listen;
 use net::tls::expiry::Expiry;
 use net::tls::installation::{self, Certificate};
 use net::tls::{self, TlsFiles};
-use node::AlarmHandle;
 use node::listeners::describe_bind_error;
+use node::{AlarmHandle, AlarmKind};
 use parking_lot::Mutex;
 use platform::file_versions::FileVersions;
 use tokio::runtime::Handle;
@@ -160,7 +160,7 @@ impl HttpPorts {
             task.abort();
             // The address is free when the task has ended.
             let _ = task.await;
-            self.alarms.deactivate(&format!("listener_closed/{}", port.listener.name));
+            self.alarms.deactivate(AlarmKind::ListenerClosed.of(&port.listener.name));
         }
         for listener in listeners.iter().filter(|listener| account_kind(listener) == kind) {
             if !self.served.lock().iter().any(|(port, _)| port.listener == *listener) {
@@ -196,7 +196,7 @@ async fn open_when_free(port: &HttpPort, alarms: &AlarmHandle) -> (TcpListener, 
 /// Opens a port. If that is not possible, an alarm reports the reason.
 fn try_open(port: &HttpPort, alarms: &AlarmHandle) -> Option<(TcpListener, PortOptions)> {
     let HttpListener { name, address, .. } = &port.listener;
-    let alarm = format!("listener_closed/{name}");
+    let alarm = AlarmKind::ListenerClosed.of(name);
     let why = match bind(port) {
         Ok(opened) => {
             port.is_open.store(true, Ordering::Relaxed);

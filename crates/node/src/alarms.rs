@@ -1,6 +1,7 @@
 //! Alarms: conditions that need an operator. Each is activated when it begins and deactivated when it is over, and reported in
 //! the log file and under `$SYS/brokers/NODE/alarms/`. Past alarms are kept for a while, also over a restart of the node.
 
+mod kinds;
 pub mod problems;
 
 use std::cmp::Reverse;
@@ -13,6 +14,8 @@ use serde_json::{Value, json};
 use store::{Space, Store, StoreError};
 
 use crate::alarms::problems::{ActiveProblems, problem_kind_of};
+
+pub use kinds::{AlarmKind, AlarmName};
 
 /// Maximum number of active alarms, not counting those that affect clients or data. Each client can cause an alarm.
 const ACTIVE_MAX: usize = 1000;
@@ -103,7 +106,9 @@ impl Alarms {
     }
 
     /// Activates an alarm, unless one of that name is active.
-    pub fn activate(&mut self, name: &str, details: Value, message: String) {
+    pub fn activate(&mut self, name: impl Into<AlarmName>, details: Value, message: String) {
+        let name: AlarmName = name.into();
+        let name = name.as_str();
         if self.active.contains_key(name) || (self.active.len() >= ACTIVE_MAX && problem_kind_of(name).is_none()) {
             return;
         }
@@ -118,17 +123,19 @@ impl Alarms {
     }
 
     /// Activates an alarm, or updates it if it is active. Updated details reach the disk and `$SYS` only on deactivation.
-    pub fn update(&mut self, name: &str, details: Value, message: String) {
-        match self.active.get_mut(name) {
+    pub fn update(&mut self, name: impl Into<AlarmName>, details: Value, message: String) {
+        let name: AlarmName = name.into();
+        match self.active.get_mut(name.as_str()) {
             Some(alarm) => (alarm.details, alarm.message) = (details, message),
             None => self.activate(name, details, message),
         }
     }
 
     /// Records an event that needs no operator action in the alarm history, without logging or publishing it.
-    pub fn add_to_history(&mut self, name: &str, details: Value, message: String) {
+    pub fn add_to_history(&mut self, name: &AlarmName, details: Value, message: String) {
         let at = self.unique_activation_time();
-        let alarm = Alarm { name: name.to_owned(), details, message, activated_at: at, deactivated_at: Some(at) };
+        let alarm =
+            Alarm { name: name.as_str().to_owned(), details, message, activated_at: at, deactivated_at: Some(at) };
         self.records.put(&alarm);
         self.past.push_back(alarm);
         self.prune_history();
@@ -140,8 +147,13 @@ impl Alarms {
         now_micros().max(latest.map_or(0, |at| at + 1))
     }
 
-    /// Deactivates an alarm. Returns `false` if none of that name is active.
-    pub fn deactivate(&mut self, name: &str) -> bool {
+    /// Deactivates an alarm if it is active.
+    pub fn deactivate(&mut self, name: impl Into<AlarmName>) {
+        self.try_deactivate(name.into().as_str());
+    }
+
+    /// Deactivates an alarm by a name that an operator may have typed. Returns `false` if none of that name is active.
+    pub fn try_deactivate(&mut self, name: &str) -> bool {
         let Some(mut alarm) = self.active.remove(name) else { return false };
         if self.settings.actions.log {
             tracing::warn!("Alarm {name} is deactivated");
@@ -182,8 +194,9 @@ impl Alarms {
     /// list deactivates the alarm.
     pub fn set_listener_faults(&mut self, faults: &[(String, String)]) {
         let (of_mqtt, of_gateways): (Vec<_>, Vec<_>) = faults.iter().partition(|(id, _)| id.starts_with("mqtt:"));
-        for (name, faults) in [("listener_closed", of_mqtt), ("listener_closed/gateways", of_gateways)] {
-            self.deactivate(name);
+        let kind = AlarmKind::ListenerClosed;
+        for (name, faults) in [(AlarmName::from(kind), of_mqtt), (kind.of("gateways"), of_gateways)] {
+            self.deactivate(&name);
             if faults.is_empty() {
                 continue;
             }
@@ -197,18 +210,18 @@ impl Alarms {
     pub fn warn_ignored_access_settings(&mut self, settings: &[String]) {
         if !settings.is_empty() {
             let message = format!("Settings of EMQX 5 are not applied: {}", settings.join("; "));
-            self.activate("access_settings_ignored", json!({ "settings": settings }), message);
+            self.activate(AlarmKind::AccessSettingsIgnored, json!({ "settings": settings }), message);
         }
     }
 
     /// Sets the alarm about memory, with the bytes used and the limit. `None` deactivates it.
     pub fn set_memory_shortage(&mut self, metrics: Option<(u64, u64)>) {
         let Some((used, limit)) = metrics else {
-            self.deactivate("high_memory_usage");
+            self.deactivate(AlarmKind::HighMemoryUsage);
             return;
         };
         let message = format!("{used} of {limit} bytes of memory are used");
-        self.update("high_memory_usage", json!({ "used": used, "limit": limit }), message);
+        self.update(AlarmKind::HighMemoryUsage, json!({ "used": used, "limit": limit }), message);
     }
 
     /// Deletes the deactivated alarms that exceed the configured history size or age.
@@ -307,13 +320,13 @@ mod tests {
             alarms.set_change_callback(Box::new(move |alarm| {
                 sink.borrow_mut().push((alarm.topic_suffix(), alarm.to_json()))
             }));
-            alarms.deactivate("partition");
+            alarms.deactivate(AlarmKind::Partition);
             for node in ["a@h", "b@h"] {
                 let message = format!("Partition occurs at node {node}");
-                alarms.activate("partition", json!({ "occurred": node }), message);
+                alarms.activate(AlarmKind::Partition, json!({ "occurred": node }), message);
             }
-            alarms.deactivate("partition");
-            alarms.deactivate("partition");
+            alarms.deactivate(AlarmKind::Partition);
+            alarms.deactivate(AlarmKind::Partition);
         });
         let reports = reports.borrow();
         assert_eq!(reports.iter().map(|(word, _)| *word).collect::<Vec<_>>(), ["activate", "deactivate"]);
@@ -326,13 +339,13 @@ mod tests {
     fn alarms_of_clients_displace_neither_a_problem_nor_its_history() {
         let dir = tempfile::tempdir().expect("a directory");
         with_alarms(dir.path(), config::Alarms { size_limit: 3, ..config::Alarms::default() }, |alarms| {
-            let of_clients: Vec<String> = (0..ACTIVE_MAX).map(|n| format!("conn_congestion/{n}")).collect();
-            alarms.activate("node_down/a@h", json!({}), String::new());
-            alarms.deactivate("node_down/a@h");
+            let of_clients: Vec<AlarmName> = (0..ACTIVE_MAX).map(|n| AlarmKind::ConnCongestion.of(n)).collect();
+            alarms.activate(AlarmKind::NodeDown.of("a@h"), json!({}), String::new());
+            alarms.deactivate(AlarmKind::NodeDown.of("a@h"));
             of_clients.iter().for_each(|name| alarms.activate(name, json!({}), String::new()));
-            alarms.activate("sessions_no_quorum", json!({}), String::new());
+            alarms.activate(AlarmKind::SessionsNoQuorum, json!({}), String::new());
             assert_eq!(alarms.active_problems().kinds()[0].alarm, "sessions_no_quorum");
-            assert!(of_clients.iter().all(|name| alarms.deactivate(name)));
+            assert!(of_clients.iter().all(|name| alarms.try_deactivate(name.as_str())));
             assert_eq!(names(alarms.history()), ["conn_congestion/999", "conn_congestion/998", "node_down/a@h"]);
         });
     }
@@ -342,23 +355,19 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let settings = config::Alarms { size_limit: 3, ..config::Alarms::default() };
         with_alarms(dir.path(), settings, |alarms| {
-            for name in ["a", "b", "c", "d", "lasting"] {
-                alarms.activate(name, json!({}), name.to_owned());
+            for node in ["a", "b", "c", "d", "lasting"] {
+                alarms.activate(AlarmKind::NodeDown.of(node), json!({}), node.to_owned());
             }
-            assert!(["d", "c", "b", "a"].iter().all(|name| alarms.deactivate(name)));
-            assert_eq!(
-                (names(alarms.active()), names(alarms.history())),
-                (vec!["lasting".into()], vec!["d".into(), "c".into(), "b".into()])
-            );
+            assert!(["d", "c", "b", "a"].iter().all(|node| alarms.try_deactivate(&format!("node_down/{node}"))));
+            assert_eq!(names(alarms.active()), ["node_down/lasting"]);
+            assert_eq!(names(alarms.history()), ["node_down/d", "node_down/c", "node_down/b"]);
         });
         with_alarms(dir.path(), settings, |alarms| {
-            assert_eq!(
-                (alarms.active().count(), names(alarms.history())),
-                (0, vec!["lasting".into(), "d".into(), "c".into()])
-            );
+            assert_eq!(alarms.active().count(), 0);
+            assert_eq!(names(alarms.history()), ["node_down/lasting", "node_down/d", "node_down/c"]);
             assert!(alarms.history().all(|alarm| alarm.deactivated_at >= Some(alarm.activated_at)));
             alarms.clear_history();
-            alarms.activate("after", json!({}), "after".into());
+            alarms.activate(AlarmKind::Partition, json!({}), "after".into());
         });
         let settings = config::Alarms { validity_period: Duration::ZERO, ..settings };
         with_alarms(dir.path(), settings, |alarms| {

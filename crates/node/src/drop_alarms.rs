@@ -71,7 +71,7 @@ pub async fn run_drop_alarms(node: Arc<NodeDrops>, shards: Vec<ShardHandle>, con
     loop {
         platform::task::tick(COLLECT_EVERY).await;
         let now = episodes.collect(&node, &shards, &control).await;
-        episodes.expire(now).into_iter().for_each(|reason| control.deactivate_alarm(reason.alarm()));
+        episodes.expire(now).into_iter().for_each(|reason| control.deactivate_alarm(reason));
     }
 }
 
@@ -80,7 +80,7 @@ pub async fn report_shutdown_drops(node: &NodeDrops, shards: &[ShardHandle], con
     shards.iter().for_each(|shard| shard.tell(ShardCommand::Abandon));
     let mut episodes = DropEpisodes::default();
     episodes.collect(node, shards, control).await;
-    episodes.0.keys().for_each(|reason| control.deactivate_alarm(reason.alarm()));
+    episodes.0.keys().for_each(|reason| control.deactivate_alarm(*reason));
 }
 
 #[derive(Default)]
@@ -102,7 +102,7 @@ impl DropEpisodes {
             let worst: Vec<_> =
                 all.top_clients().iter().map(|(id, count)| json!({ name: id, "count": count })).collect();
             let details = json!({ "reason": reason.short_name(), "count": all.total(), list: worst });
-            control.update_alarm(reason.alarm(), details, describe_drops(reason, all));
+            control.update_alarm(reason, details, describe_drops(reason, all));
         }
         now
     }

@@ -32,6 +32,7 @@ pub mod tenants;
 
 pub use ::control::lifecycle::{Availability, LifecyclePhase};
 pub use ::control::wire_ids::{ACCESS, REGISTRATIONS, RETAINED};
+pub use alarms::{AlarmKind, AlarmName};
 pub use broker::{RemainingClientCounts, SessionMoveCounts};
 pub use control::message::{ClusterMetrics, RouteOwner};
 pub use drop_alarms::{DropReasonStats, NodeDrops};

@@ -7,7 +7,7 @@ use broker::replica::SessionGroup;
 use broker::streams::declaration::{Kind as Declared, Terms};
 use broker::streams::log::Status;
 use mqtt::tenant;
-use node::Node;
+use node::{AlarmKind, AlarmName, Node};
 use observe::metrics::{Kind, Metric, Values};
 use platform::Clock;
 use serde_json::json;
@@ -36,7 +36,7 @@ pub struct Signals {
     /// The counts in the active alarms about dead letters, by the name of the queue.
     letters: BTreeMap<String, u64>,
     /// The ends of the alarms about gaps and cuts, by their names.
-    ends: BTreeMap<String, Instant>,
+    ends: BTreeMap<AlarmName, Instant>,
 }
 
 impl Signals {
@@ -71,28 +71,28 @@ impl Signals {
         for old in before.iter().filter(is_stream) {
             self.report_cut(node, old, streams.get(&old.declaration.name).copied());
         }
-        self.ends.extract_if(.., |_, at| *at <= Instant::now()).for_each(|(name, _)| node.alarms().deactivate(&name));
+        self.ends.extract_if(.., |_, at| *at <= Instant::now()).for_each(|(name, _)| node.alarms().deactivate(name));
         if before.is_empty() && all.is_empty() {
             return;
         }
         let mut letters = self.totals(Declared::Queue, |it| it.head.count, u64::saturating_add);
         letters.retain(|_, count| *count > 0);
-        let alarm = |name: &str| format!("queue_dead_letters/{name}");
+        let alarm = |name: &str| AlarmKind::QueueDeadLetters.of(name);
         self.letters
             .keys()
             .filter(|name| !letters.contains_key(*name))
-            .for_each(|it| node.alarms().deactivate(&alarm(it)));
+            .for_each(|it| node.alarms().deactivate(alarm(it)));
         for (name, count) in letters.iter().filter(|(name, count)| self.letters.get(*name) != Some(count)) {
             let text = format!(
                 "the queue {name} has dead letters: {count}. `flockmq queues dead-letters '{name}'` lists them"
             );
-            node.alarms().update(&alarm(name), json!({"queue": name, "dead_letters": count}), text);
+            node.alarms().update(alarm(name), json!({"queue": name, "dead_letters": count}), text);
         }
         self.letters = letters;
     }
 
     pub fn report_gap(&mut self, node: &Node, stream: &str, client: &str) {
-        let (alarm, text) = (format!("stream_gap/{stream}"), "has missed messages that were gone before it read them");
+        let (alarm, text) = (AlarmKind::StreamGap.of(stream), "has missed messages that were gone before it read them");
         let details = json!({"stream": stream, "clientid": client});
         tracing::warn!(stream, clientid = client, "a reader {text}");
         node.alarms().update(&alarm, details, format!("the reader {client} of the stream {stream} {text}"));
@@ -102,7 +102,7 @@ impl Signals {
     /// Raises an alarm if a stream has just dropped messages that were not too old. New limits end it.
     fn report_cut(&mut self, node: &Node, old: &Status, new: Option<&Status>) {
         let name = &old.declaration.name;
-        let alarm = format!("stream_cut/{name}");
+        let alarm = AlarmKind::StreamCut.of(name);
         if new.is_none_or(|new| new.declaration != old.declaration) {
             self.ends.entry(alarm.clone()).and_modify(|at| *at = Instant::now());
         }

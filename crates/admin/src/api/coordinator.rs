@@ -9,6 +9,7 @@ use management::draining::options::RebalanceOptions;
 use management::draining::progress::{DonorInstructions, Load, Progress};
 use management::draining::rebalance::Rebalance;
 use management::query::{self, Query};
+use node::AlarmKind;
 use platform::log::NOTICE;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -16,8 +17,6 @@ use serde_json::json;
 use super::nodes::{ReadBroker, unavailable_reason};
 use crate::rest::{Scope, query_table};
 
-/// Name of the alarm that reports the failure of the last rebalance that this node has coordinated.
-pub const FAILED: &str = "rebalance_failed";
 /// The error codes that EMQX has too. All other errors of a rebalance are full sentences.
 pub const ALREADY_STARTED: &str = "already_started";
 pub const NOT_STARTED: &str = "not_started";
@@ -91,7 +90,7 @@ pub(super) async fn start(admin: &Admin, options: RebalanceOptions) -> Result<()
     let replies = query_nodes(admin, &donors, Enlist(id, rebalance.donor_instructions(Instant::now()))).await;
     let install = |slot: &mut Option<_>| slot.is_none() && slot.replace((id, rebalance)).is_none();
     if replies.iter().all(|reply| *reply == Some(true)) && admin.rebalance.send_if_modified(install) {
-        admin.node.alarms().deactivate(FAILED);
+        admin.node.alarms().deactivate(AlarmKind::RebalanceFailed);
         tracing::warn!(target: NOTICE, donors = donors.join(","), "a rebalance has started");
         return Ok(());
     }
@@ -155,7 +154,7 @@ async fn run_round(admin: &Admin) {
 
 fn report_failure(admin: &Admin, donors: &[String], cause: &str) {
     let message = format!("The rebalance has ended early: {cause}");
-    admin.node.alarms().update(FAILED, json!({"donors": donors}), message);
+    admin.node.alarms().update(AlarmKind::RebalanceFailed, json!({"donors": donors}), message);
 }
 
 async fn handle_rebalance_round(admin: &Admin, id: u64, order: DonorInstructions) -> Option<Load> {

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use management::{Admin, exposures};
-use node::Node;
 use node::doctor::{Finding, Verdict};
 use node::status::{GroupStatus, ReplicaStatus};
+use node::{AlarmKind, Node};
 use platform::format::size;
 
 use super::health::{ALARMS_LIMIT, NO_ANSWER, active_alarms, problems};
@@ -70,7 +70,7 @@ async fn open_access_findings(admin: &Admin) -> Vec<Finding> {
     let mut all: BTreeSet<_> = own.map(row).collect();
     for (node, alarms) in active_alarms(admin, ALARMS_LIMIT).await {
         let is_warning = |name: &str| {
-            name == "access_settings_ignored"
+            name == AlarmKind::AccessSettingsIgnored.name()
                 || (name.starts_with(security::Finding::ALARM) && node != admin.node.name())
         };
         let alarms = alarms.into_iter().flatten().filter(|alarm| is_warning(&alarm.name));

@@ -1,9 +1,10 @@
-//! Readiness of this node and the problems of the cluster, both from the table in `problems.rs` (decisions/cluster.md#one-list-of-problems).
+//! Readiness of this node and the problems of the cluster, both from the list in `problems.rs` (decisions/cluster.md#one-list-of-problems).
 
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use management::Admin;
+use node::AlarmKind;
 use node::alarms::problems::{ProblemKind, ROWS, problem_kind_of};
 use node::status::Impact;
 use schemars::JsonSchema;
@@ -16,7 +17,7 @@ use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, quer
 
 /// The problem name for a member that is down or does not answer.
 pub(super) const NO_ANSWER: &str = "no_answer";
-const GROUP_NO_QUORUM: &str = "sessions_group_no_quorum";
+const GROUP_NO_QUORUM: &str = AlarmKind::SessionsGroupNoQuorum.name();
 /// Time limit for the query for the alarms of other members.
 pub(super) const ALARMS_LIMIT: Duration = Duration::from_secs(1);
 /// Time limit for the queries of `/ready` to other members. Load balancers often give up after a second.

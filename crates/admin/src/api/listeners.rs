@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use axum::http::StatusCode;
 use management::Admin;
 use management::ports::HttpPort;
+use node::AlarmKind;
 use node::listener::Listener;
 use node::listeners::ListenerControlError;
 use schemars::JsonSchema;
@@ -205,7 +206,7 @@ async fn change_local_listener(admin: &Admin, identifier: &str, change: Listener
         ListenerChange::Restart => admin.node.restart_listener(identifier).await,
     };
     if let Ok(listener) = &changed {
-        let alarm = format!("listener_stopped/{identifier}");
+        let alarm = AlarmKind::ListenerStopped.of(identifier);
         // Stopping the internal listener raises no alarm, because no load balancer sends clients to it.
         if change == ListenerChange::Stop && !listener.id.ends_with(":internal") {
             let message =

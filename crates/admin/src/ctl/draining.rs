@@ -13,7 +13,7 @@ use super::failure::{Failure, Outcome, Refused};
 use super::parameter::{Parameter, option};
 use super::term::{atom_list, erlang_atom, escape_control_characters};
 use crate::api::alarms::AlarmJson;
-use crate::api::coordinator::{ALREADY_STARTED, FAILED, NOT_STARTED};
+use crate::api::coordinator::{ALREADY_STARTED, NOT_STARTED};
 use crate::api::draining::{EvictionStatus, GlobalStatus, Status};
 
 const WAIT_HEALTH_CHECK: Parameter =
@@ -209,8 +209,9 @@ fn wait_for_rebalance(call: &mut CommandCall<'_>, coordinator: &str) -> Outcome 
     }
     let alarms: Vec<AlarmJson> =
         call.api.get(&format!("/api/v4/nodes/{}/alarms/activated", percent_encode(coordinator)))?;
-    match alarms.iter().find(|alarm| alarm.name == FAILED) {
-        Some(alarm) => Err(Failure::bare(FAILED, &alarm.message)),
+    let failed = node::AlarmKind::RebalanceFailed.name();
+    match alarms.iter().find(|alarm| alarm.name == failed) {
+        Some(alarm) => Err(Failure::bare(failed, &alarm.message)),
         None => call.print(&json!({"result": "ok"}), "The rebalance has ended\n"),
     }
 }

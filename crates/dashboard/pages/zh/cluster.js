@@ -495,7 +495,8 @@ export const cluster = {
   "A further failure may stop persistent sessions or lose messages.": "再有故障可能会使持久会话停止或丢失消息。",
   "Sessions are not replicated": "会话未被复制",
   "A member has not answered yet.": "有成员尚未响应。",
-  "A node runs a release before 0.6": "有节点运行 0.6 之前的版本",
+  "A node runs a release that is too old": "有节点运行的版本过旧",
+  "Upgrade the nodes. The message has the release and the steps.": "请升级节点。告警消息中有所需的版本和步骤。",
   "It cannot be in a cluster with this version.": "它无法与本版本组成集群。",
   "Upgrade all nodes to 0.6 first, or stop all nodes and start them with this version.":
     "请先把所有节点升级到 0.6，或停止所有节点后再用本版本启动。",

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use node::Node;
+use node::{AlarmKind, Node};
 use parking_lot::Mutex;
 use serde_json::json;
 
@@ -37,7 +37,7 @@ impl BridgeServices {
     }
 
     pub fn set_alarm(&self, bridge: &str, error: Option<&str>) {
-        let (alarms, name) = (self.node.alarms(), format!("bridge_down/{bridge}"));
+        let (alarms, name) = (self.node.alarms(), AlarmKind::BridgeDown.of(bridge));
         let Some(error) = error else { return alarms.deactivate(&name) };
         let details = json!({"bridge": bridge, "error": error, "fault": FaultKind::from_error_text(error)});
         alarms.update(&name, details, format!("The bridge {bridge} does not work: {error}"));

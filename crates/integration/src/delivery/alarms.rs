@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mqtt::Now;
+use node::{AlarmKind, AlarmName};
 use serde_json::{Value, json};
 
 use crate::fault_kind::FaultKind;
@@ -21,7 +22,7 @@ const LATE_MS: u64 = 60_000;
 const LOG_EVERY_MS: u64 = 60_000;
 
 /// Activates or updates an alarm with its details and message, or deactivates it.
-pub(crate) type SetAlarm = Arc<dyn Fn(&str, Option<(Value, String)>) + Send + Sync>;
+pub(crate) type SetAlarm = Arc<dyn Fn(AlarmName, Option<(Value, String)>) + Send + Sync>;
 
 /// The action that owns a queue, as shown in alarm texts. Alarm names still use the queue name, on which monitoring relies.
 #[derive(Clone, Debug)]
@@ -57,7 +58,7 @@ pub(super) struct Alarms {
     /// Returns the current subject of the alarms, which changes when the rule is updated.
     subject: Box<dyn Fn() -> Option<AlarmSubject> + Send + Sync>,
     set_alarm: SetAlarm,
-    active: BTreeSet<&'static str>,
+    active: BTreeSet<AlarmKind>,
     /// The count of dropped records at the last update. `dropped_earlier` is the count before the alarm was raised.
     dropped: u64,
     dropped_earlier: u64,
@@ -95,14 +96,14 @@ impl Alarms {
         let (name, title) = (self.name.clone(), self.title());
 
         let percent = bytes * 100 / bytes_max.max(&1);
-        let threshold = if self.active.contains("buffer_high") { LOW_PERCENT } else { HIGH_PERCENT };
+        let threshold = if self.active.contains(&AlarmKind::BufferHigh) { LOW_PERCENT } else { HIGH_PERCENT };
         let high = || {
             (
                 json!({ "buffer": name, "used": bytes, "limit": bytes_max }),
                 format!("The buffer of {title} is {percent} % full"),
             )
         };
-        self.set_or_clear_alarm("buffer_high", (percent >= threshold).then(high));
+        self.set_or_clear_alarm(AlarmKind::BufferHigh, (percent >= threshold).then(high));
 
         if now >= self.dropping_until {
             self.dropped_earlier = self.dropped;
@@ -117,7 +118,7 @@ impl Alarms {
                 format!("{title} has dropped {count} records: {drop_cause}"),
             )
         };
-        self.set_or_clear_alarm("buffer_dropping", (count > 0).then(dropping));
+        self.set_or_clear_alarm(AlarmKind::BufferDropping, (count > 0).then(dropping));
 
         let failing = |_| {
             (
@@ -126,14 +127,14 @@ impl Alarms {
             )
         };
         self.set_or_clear_alarm(
-            "receiver_failing",
+            AlarmKind::ReceiverFailing,
             sample.failing_since.filter(|since| now.since(*since) >= FAILING_MS).map(failing),
         );
 
         let fault = |error| {
             (json!({ "buffer": name, "error": error }), format!("The buffer of {title} cannot use its disk: {error}"))
         };
-        self.set_or_clear_alarm("buffer_disk_failed", sample.disk_fault.as_ref().map(fault));
+        self.set_or_clear_alarm(AlarmKind::BufferDiskFailed, sample.disk_fault.as_ref().map(fault));
         self.update_backlog_alarms(sample);
         self.log_failures(sample, now);
     }
@@ -142,18 +143,21 @@ impl Alarms {
         let QueueSnapshot { queued, oldest_ms, batch_time, dead_letters, last_error, .. } = sample;
         let (name, title) = (self.name.clone(), self.title());
 
-        let threshold = if self.active.contains("buffer_late") { LATE_MS / 2 } else { LATE_MS };
+        let threshold = if self.active.contains(&AlarmKind::BufferLate) { LATE_MS / 2 } else { LATE_MS };
         let late = || {
             (
                 json!({ "buffer": name, "queued": queued, "oldest_ms": oldest_ms, "error": last_error }),
                 format!("{title} has {queued} waiting records, the oldest for {} s", oldest_ms / 1_000),
             )
         };
-        self.set_or_clear_alarm("buffer_late", (*oldest_ms >= threshold + batch_time.as_millis() as u64).then(late));
+        self.set_or_clear_alarm(
+            AlarmKind::BufferLate,
+            (*oldest_ms >= threshold + batch_time.as_millis() as u64).then(late),
+        );
 
         let refused =
             || (json!({ "buffer": name, "count": dead_letters }), format!("{title} has {dead_letters} dead letters"));
-        self.set_or_clear_alarm("dead_letters", (*dead_letters > 0).then(refused));
+        self.set_or_clear_alarm(AlarmKind::DeadLetters, (*dead_letters > 0).then(refused));
 
         let keys = sample.refused_keys;
         let full = || {
@@ -162,7 +166,7 @@ impl Alarms {
                 format!("The dead letters of {title} are at their limit, so the messages of {keys} keys are refused"),
             )
         };
-        self.set_or_clear_alarm("dead_letters_full", (keys > 0).then(full));
+        self.set_or_clear_alarm(AlarmKind::DeadLettersFull, (keys > 0).then(full));
     }
 
     fn log_failures(&mut self, sample: &QueueSnapshot, now: Now) {
@@ -183,15 +187,15 @@ impl Alarms {
         }
     }
 
-    fn set_or_clear_alarm(&mut self, kind: &'static str, mut facts: Option<(Value, String)>) {
+    fn set_or_clear_alarm(&mut self, kind: AlarmKind, mut facts: Option<(Value, String)>) {
         if let Some((details, _)) = &mut facts
             && let Some(subject) = (self.subject)()
         {
             details["rule"] = subject.rule.into();
         }
-        if self.active.remove(kind) || facts.is_some() {
+        if self.active.remove(&kind) || facts.is_some() {
             self.active.extend(facts.is_some().then_some(kind));
-            (self.set_alarm)(&format!("{kind}/{}", self.name), facts);
+            (self.set_alarm)(kind.of(&self.name), facts);
         }
     }
 
@@ -218,7 +222,7 @@ mod tests {
             (129_000, 0, &[]),
         ] {
             alarms.update(&QueueSnapshot { oldest_ms, batch_time, dead_letters, ..QueueSnapshot::default() }, Now(0));
-            assert_eq!(Vec::from_iter(alarms.active.clone()), expected, "{oldest_ms} ms");
+            assert_eq!(Vec::from_iter(alarms.active.iter().map(|kind| kind.name())), expected, "{oldest_ms} ms");
         }
     }
 
@@ -236,7 +240,7 @@ mod tests {
                 &QueueSnapshot { bytes, bytes_max: 100, dropped, failing_since, ..QueueSnapshot::default() },
                 Now(second * 1_000),
             );
-            assert_eq!(Vec::from_iter(alarms.active.clone()), expected, "second {second}");
+            assert_eq!(Vec::from_iter(alarms.active.iter().map(|kind| kind.name())), expected, "second {second}");
         }
     }
 }

@@ -57,7 +57,7 @@ impl Rig {
         let (directory, alarms) = (tempfile::tempdir().unwrap(), Arc::<Mutex<BTreeSet<_>>>::default());
         let seen = alarms.clone();
         let set_alarm: SetAlarm =
-            Arc::new(move |name, facts| _ = seen.lock().insert((name.to_owned(), facts.is_some())));
+            Arc::new(move |name, facts| _ = seen.lock().insert((name.as_str().to_owned(), facts.is_some())));
         Rig { delivery: Delivery::without_node(directory.path().into(), set_alarm), alarms, directory }
     }
 

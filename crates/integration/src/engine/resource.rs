@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::AlarmHandle;
+use node::{AlarmHandle, AlarmKind, AlarmName};
 use parking_lot::Mutex;
 use platform::Clock;
 use serde_json::json;
@@ -42,7 +42,7 @@ pub(super) struct Health {
 
 struct Alarm {
     alarms: AlarmHandle,
-    name: String,
+    name: AlarmName,
     id: String,
     type_name: String,
 }
@@ -81,7 +81,7 @@ impl RunningResource {
             wants_check: Arc::default(),
             alarm: Mutex::new((!disabled).then_some(Alarm {
                 alarms,
-                name: format!("resource/{type_name}/{id}/down"),
+                name: AlarmKind::Resource.of(format_args!("{type_name}/{id}/down")),
                 id,
                 type_name,
             })),

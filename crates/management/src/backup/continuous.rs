@@ -7,7 +7,7 @@ use std::time::Duration;
 use age::pq::Recipient;
 use config::{BackupTarget, Backups};
 use futures_util::future::join_all;
-use node::{BACKUP, LifecyclePhase};
+use node::{AlarmKind, BACKUP, LifecyclePhase};
 use observe::metrics::{Kind, Metric, Values};
 use platform::Clock;
 use platform::task::spawn_blocking;
@@ -26,7 +26,6 @@ use crate::query::{Scope, ask_one_within, running_peers};
 
 const ROUND: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_secs(1);
-const ALARM: &str = "backup_lags";
 const ALARM_LAG_MS: u64 = 10_000;
 /// A run is given up if an object cannot be written for this time.
 const WRITE_PATIENCE: Duration = Duration::from_secs(30);
@@ -116,7 +115,7 @@ async fn poll(admin: &Admin) -> Vec<(String, Standing)> {
 pub async fn take_part(admin: Arc<Admin>, settings: Backups) {
     loop {
         *admin.backup.standing.lock() = Standing::default();
-        admin.node.alarms().deactivate(ALARM);
+        admin.node.alarms().deactivate(AlarmKind::BackupLags);
         let Some(target) = &settings.continuous else { return };
         while !is_elected(&admin).await {
             sleep(POLL).await;
@@ -168,11 +167,11 @@ async fn folder(admin: &Admin) -> String {
 fn update_alarm(admin: &Admin) {
     let standing = admin.backup.standing.lock().clone();
     if !standing.lags() {
-        return admin.node.alarms().deactivate(ALARM);
+        return admin.node.alarms().deactivate(AlarmKind::BackupLags);
     }
     let reason = standing.error.unwrap_or_else(|| "its target is too slow, or a session group has no quorum".into());
     let message = format!("The continuous backup trails by more than 10 s: {reason}");
-    admin.node.alarms().update(ALARM, json!({ "reason": reason }), message);
+    admin.node.alarms().update(AlarmKind::BackupLags, json!({ "reason": reason }), message);
 }
 
 async fn write_runs(admin: &Arc<Admin>, target: &BackupTarget, kept: Duration, folder: &str) {

@@ -1,22 +1,19 @@
 //! The alarms and metrics of a donor.
 
-use node::Node;
+use node::{AlarmKind, Node};
 use observe::metrics::{Kind, Metric, Values};
 use serde_json::json;
 
 use super::progress::Progress;
-
-const EVACUATED: &str = "node_evacuated";
-const NOT_MOVED: &str = "sessions_not_moved";
 
 /// Raises or updates the alarms of an evacuation. With `None` it clears them.
 pub fn set_alarms(node: &Node, evacuation: Option<&Progress>) {
     match evacuation {
         Some(progress) => {
             let message = "The node is evacuated, and gets no clients until `flockmq rebalance stop`";
-            node.alarms().update(EVACUATED, json!({"state": progress.state}), message.into());
+            node.alarms().update(AlarmKind::NodeEvacuated, json!({"state": progress.state}), message.into());
         }
-        None => node.alarms().deactivate(EVACUATED),
+        None => node.alarms().deactivate(AlarmKind::NodeEvacuated),
     }
     match evacuation.filter(|progress| progress.stats.unmoved_sessions > 0) {
         Some(Progress { stats, session_recipients, .. }) => {
@@ -27,9 +24,9 @@ pub fn set_alarms(node: &Node, evacuation: Option<&Progress>) {
                 "the recipients do not take them"
             };
             let message = format!("{count} sessions stay on this node, as {cause}");
-            node.alarms().update(NOT_MOVED, json!({"sessions": count}), message);
+            node.alarms().update(AlarmKind::SessionsNotMoved, json!({"sessions": count}), message);
         }
-        None => node.alarms().deactivate(NOT_MOVED),
+        None => node.alarms().deactivate(AlarmKind::SessionsNotMoved),
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use auth::Sources;
 use config::secrets::concealed_value;
 use config::{BACK_ENDS, ChangeEffect, ClusterValues, Difference, ReloadSection, Settings, cluster_values};
+use node::AlarmKind;
 use platform::atomic_file::write_atomically;
 use serde_json::json;
 
@@ -17,8 +18,6 @@ use crate::exposures::Snapshot;
 use crate::losses::local::Expiring;
 use crate::settings::history::{Edits, History, apply_edits, edits_between};
 use crate::settings::report::{Fault, Faults, Outcome, Report, SettingEffect, fault_lines};
-
-const ALARM: &str = "settings_not_applied";
 
 impl Plugins {
     pub(super) async fn run_settings_job(&self, job: SettingsJob) -> Outcome {
@@ -72,9 +71,9 @@ impl Plugins {
         if !faults.is_empty() {
             let reason = fault_lines(&faults).join("; ");
             let text = format!("This node cannot apply the cluster's values of {}: {reason}", keys.join(", "));
-            node.alarms().update(ALARM, json!({"settings": keys, "reason": reason}), text);
+            node.alarms().update(AlarmKind::SettingsNotApplied, json!({"settings": keys, "reason": reason}), text);
         } else if was_behind {
-            node.alarms().deactivate(ALARM);
+            node.alarms().deactivate(AlarmKind::SettingsNotApplied);
         }
         faults
     }

@@ -9,7 +9,7 @@ use broker::queue_view::{QueueName, checksum};
 use broker::{ConnectionEndCause as Cause, Event, EventKind, Profile, Selector, SelectorScope};
 use mqtt::session::Session;
 use mqtt::{Epoch, Message};
-use node::{Node, Observer};
+use node::{AlarmKind, Node, Observer};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
@@ -163,11 +163,11 @@ impl Stalls {
                 found.insert(id.clone(), alarm(&id, Some(obstacle), "ends"));
             }
             for (id, _) in active.extract_if(.., |id, _| !found.contains_key(id)) {
-                node.alarms().deactivate(&format!("consumer_stalled/{id}"));
+                node.alarms().deactivate(AlarmKind::ConsumerStalled.of(id));
             }
             for (id, (details, message)) in found {
                 if active.get(&id).map_or(active.len() < ALARMS_MAX, |known| known.0 != details) {
-                    node.alarms().update(&format!("consumer_stalled/{id}"), details.clone(), message.clone());
+                    node.alarms().update(AlarmKind::ConsumerStalled.of(&id), details.clone(), message.clone());
                     active.insert(id, (details, message));
                 }
             }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use config::Backups;
-use node::Node;
+use node::{AlarmKind, Node};
 use platform::Clock;
 use serde_json::json;
 
@@ -14,8 +14,6 @@ use crate::refusal::run_blocking;
 /// Time until a failed backup is repeated, unless the next one is due earlier.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
 
-const ALARM: &str = "backup_failed";
-
 /// The first backup of a schedule that nobody has set waits so long, as a new cluster is still being put together.
 const FIRST_AFTER: Duration = Duration::from_secs(3_600);
 
@@ -25,14 +23,14 @@ const FIRST_AFTER: Duration = Duration::from_secs(3_600);
 pub async fn run_backup_schedule((schedule, is_shipped): (Backups, bool), transfer: Transfer, node: &Node) {
     let (interval, keep, alarms) = (schedule.interval, schedule.exports_kept(), node.alarms());
     if interval.is_zero() {
-        return alarms.deactivate(ALARM);
+        return alarms.deactivate(AlarmKind::BackupFailed);
     }
     let mut pause =
         time_until_next_backup(interval, &transfer).max(if is_shipped { FIRST_AFTER } else { Duration::ZERO });
     loop {
         tokio::time::sleep(pause).await;
         if is_shipped && node.cluster_status().await.running_nodes.iter().any(|other| **other < *node.name()) {
-            alarms.deactivate(ALARM);
+            alarms.deactivate(AlarmKind::BackupFailed);
             pause = FIRST_AFTER;
             continue;
         }
@@ -41,12 +39,12 @@ pub async fn run_backup_schedule((schedule, is_shipped): (Backups, bool), transf
         let job = transfer.wait_for_turn("export").await;
         pause = match run_blocking(move || job.back_up(keep, free).map_err(failed)).await.flatten() {
             Ok(()) => {
-                alarms.deactivate(ALARM);
+                alarms.deactivate(AlarmKind::BackupFailed);
                 interval
             }
             Err(Refusal { message, .. }) => {
                 let text = format!("The backup of the data has failed: {message}");
-                alarms.activate(ALARM, json!({ "reason": message }), text);
+                alarms.activate(AlarmKind::BackupFailed, json!({ "reason": message }), text);
                 interval.min(RETRY_AFTER)
             }
         };

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use node::Node;
 use node::tenants::NodeUsage;
+use node::{AlarmKind, Node};
 use observe::metrics::{Kind, Metric, Values};
 use serde_json::json;
 
@@ -21,7 +21,7 @@ pub type Alarmed = BTreeMap<String, u8>;
 pub fn update_alarms(node: &Node, table: &UsageTable, alarmed: &mut Alarmed) {
     let present: BTreeMap<&str, u8> = table.tenants_at_limit().collect();
     for (tenant, _) in alarmed.extract_if(.., |tenant, _| !present.contains_key(tenant.as_str())) {
-        node.alarms().deactivate(&format!("tenant_limit/{tenant}"));
+        node.alarms().deactivate(AlarmKind::TenantLimit.of(tenant));
     }
     for (tenant, bits) in present {
         if alarmed.get(tenant).map_or(alarmed.len() < ALARMS_MAX, |known| *known != bits) {
@@ -29,7 +29,7 @@ pub fn update_alarms(node: &Node, table: &UsageTable, alarmed: &mut Alarmed) {
             let names: Vec<&str> = limit_names(bits).collect();
             let (details, limits) = (json!({"tenant": tenant, "limits": names}), names.join(", "));
             let message = format!("The tenant {tenant} is slowed or refused by {limits}");
-            node.alarms().update(&format!("tenant_limit/{tenant}"), details, message);
+            node.alarms().update(AlarmKind::TenantLimit.of(tenant), details, message);
         }
     }
 }
@@ -45,7 +45,7 @@ pub fn update_shared_alarms(node: &Node, table: &UsageTable, raised: &mut [Optio
     let labels = table
         .lacks_labels
         .then(|| format!("Some tenants share the label {OTHERS} in the metrics. Raise tenants.max_metric_labels"));
-    let alarms = [("tenant_refused", refused), ("tenant_labels_full", labels)];
+    let alarms = [(AlarmKind::TenantRefused, refused), (AlarmKind::TenantLabelsFull, labels)];
     for ((alarm, message), raised) in alarms.into_iter().zip(raised).filter(|((_, message), raised)| message != *raised)
     {
         match message.clone() {

@@ -6,8 +6,7 @@ use serde_json::json;
 
 use super::dial::Dialer;
 use super::message::{ControlCommand, ControlHandle};
-
-const NEEDS_JOIN: &str = "discovery_needs_join";
+use crate::alarms::AlarmKind;
 
 /// Adapter through which discovery queries the control thread and other nodes.
 pub struct DiscoveryAdapter {
@@ -29,18 +28,20 @@ impl discovery::Node for DiscoveryAdapter {
     }
 
     fn report_needed_join(&self, join: Option<(&NodeName, &NodeName)>) {
-        let Some((joiner, target)) = join else { return self.control.deactivate_alarm(NEEDS_JOIN) };
+        let Some((joiner, target)) = join else { return self.control.deactivate_alarm(AlarmKind::DiscoveryNeedsJoin) };
         let message = format!(
             "Discovery cannot join {joiner} and {target}, which has the older data. Run `flockmq cluster join {target}` \
              on {joiner}, which sets the data there aside. If they should stay apart, change the discovery source"
         );
-        self.control.update_alarm(NEEDS_JOIN, json!({ "joiner": joiner.as_str(), "target": target.as_str() }), message);
+        let details = json!({ "joiner": joiner.as_str(), "target": target.as_str() });
+        self.control.update_alarm(AlarmKind::DiscoveryNeedsJoin, details, message);
     }
 
     fn report_needed_invitation(&self, own: &NodeName, member: &str) {
         let advice = crate::doctor::invitation_advice(own.as_str(), member);
         let message = format!("{member} has not invited this node. To join it, {advice}");
-        self.control.update_alarm(NEEDS_JOIN, json!({ "joiner": own.as_str(), "target": member }), message);
+        let details = json!({ "joiner": own.as_str(), "target": member });
+        self.control.update_alarm(AlarmKind::DiscoveryNeedsJoin, details, message);
     }
 
     fn dial(&self, name: NodeName) {

@@ -6,13 +6,8 @@ use platform::log::NOTICE;
 
 use super::Control;
 use super::member_alarms::down_reason;
+use crate::alarms::AlarmKind;
 use crate::events::NodeEvent;
-
-/// Name of the alarm that is active while members are silent although nothing indicates that they have stopped.
-const PARTITION: &str = "partition";
-
-/// Name of the alarm that is active while the clock of a running member differs from this node's clock.
-const CLOCKS: &str = "clock_skew";
 
 impl Control {
     /// Updates the clock skew alarm. Call this regularly.
@@ -20,7 +15,7 @@ impl Control {
         let Some((name, ahead)) =
             self.machine.node.peers_with_clock_skew().max_by_key(|(_, ahead)| ahead.unsigned_abs())
         else {
-            self.alarms.deactivate(CLOCKS);
+            self.alarms.deactivate(AlarmKind::ClockSkew);
             return;
         };
         let (node, seconds) = (name.to_string(), ahead / 1_000);
@@ -31,7 +26,7 @@ impl Control {
             seconds.unsigned_abs()
         );
         let details = serde_json::json!({ "node": node, "seconds_ahead": seconds });
-        self.alarms.activate(CLOCKS, details, message);
+        self.alarms.activate(AlarmKind::ClockSkew, details, message);
     }
 
     pub(super) fn handle_event(&mut self, event: &Event) {
@@ -54,10 +49,10 @@ impl Control {
             Event::Partition(names) => {
                 let first = names.first().map(ToString::to_string).unwrap_or_default();
                 let message = format!("Partition occurs at node {first}");
-                self.alarms.activate(PARTITION, serde_json::json!({ "occurred": first }), message);
+                self.alarms.activate(AlarmKind::Partition, serde_json::json!({ "occurred": first }), message);
             }
             Event::Healed { together: true } => {
-                self.alarms.deactivate(PARTITION);
+                self.alarms.deactivate(AlarmKind::Partition);
             }
             _ => {}
         }

@@ -6,28 +6,25 @@ use broker::routing::routes::Destination;
 use cluster::NodeName;
 
 use super::Control;
+use crate::alarms::AlarmKind;
 
 /// Milliseconds that a data lane is disconnected before the alarm is activated.
 const ALARM_AFTER_MS: u64 = 8_000;
-/// Name of the alarm about a disconnected data lane.
-const ALARM: &str = "data_lane_down";
-/// Name of the alarm about delayed delivery to a peer. The alarm is activated at a lag of `LAG_MS` milliseconds and
-/// deactivated below half of that.
-const LAG_ALARM: &str = "data_lane_lag";
+/// The alarm about delayed delivery to a peer is activated at a lag of this many milliseconds, and deactivated below half of that.
 const LAG_MS: u64 = 5_000;
 
 impl Control {
     pub(super) fn update_lane_alarm(&mut self) {
         let unreached = self.machine.peers_with_missing_lanes(ALARM_AFTER_MS);
         let Some(first) = unreached.first() else {
-            self.alarms.deactivate(ALARM);
+            self.alarms.deactivate(AlarmKind::DataLaneDown);
             return;
         };
         let names: Vec<String> = unreached.iter().map(NodeName::to_string).collect();
         let message = format!(
             "Messages for {first} wait: neither this node nor that one can connect to the other. `flockmq cluster doctor {first}` says why"
         );
-        self.alarms.activate(ALARM, serde_json::json!({ "nodes": names }), message);
+        self.alarms.activate(AlarmKind::DataLaneDown, serde_json::json!({ "nodes": names }), message);
     }
 
     /// Updates the alarm about running members whose data lanes lag.
@@ -35,7 +32,7 @@ impl Control {
         let up: BTreeMap<Destination, &NodeName> = self.machine.running_peers().collect();
         let lags = lags.iter().filter_map(|(destination, ms)| Some((*ms, *up.get(destination)?)));
         let Some((ms, name)) = lags.max().filter(|(ms, _)| *ms >= LAG_MS / 2) else {
-            self.alarms.deactivate(LAG_ALARM);
+            self.alarms.deactivate(AlarmKind::DataLaneLag);
             return;
         };
         if ms >= LAG_MS {
@@ -44,7 +41,7 @@ impl Control {
                 ms / 1_000
             );
             let details = serde_json::json!({ "node": name.to_string(), "milliseconds": ms });
-            self.alarms.activate(LAG_ALARM, details, message);
+            self.alarms.activate(AlarmKind::DataLaneLag, details, message);
         }
     }
 }

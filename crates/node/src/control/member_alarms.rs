@@ -7,12 +7,7 @@ use cluster::{DownReason, Event, Machine, NodeId, NodeName};
 use serde_json::json;
 
 use super::state_file::SavedState;
-use crate::alarms::Alarms;
-
-/// Name of the alarm that is active while this node refuses clients because a cluster has an absent member of the same name.
-const NOT_JOINED: &str = "node_not_joined";
-/// Name of the alarm about a damaged `data/cluster.state`.
-const STATE_DAMAGED: &str = "cluster_state_damaged";
+use crate::alarms::{AlarmKind, Alarms};
 
 /// Grace period in milliseconds for the other members to start after this node, before they are reported as down.
 const START_GRACE: u64 = 30_000;
@@ -43,7 +38,7 @@ impl MemberAlarms {
             Event::Down { id, name, how: DownReason::Stopped } => {
                 self.absent.insert(*id, name.clone());
                 let (details, message) = (json!({ "node": name.as_str() }), format!("{name} was stopped"));
-                alarms.add_to_history(&format!("node_stopped/{name}"), details, message);
+                alarms.add_to_history(&AlarmKind::NodeStopped.of(name), details, message);
             }
             Event::Down { id, name, how } => self.report_down(*id, name, down_reason(*how), alarms),
             Event::Left { id, name, how: State::Cleaned, .. } if !self.absent.contains_key(id) => {
@@ -51,7 +46,7 @@ impl MemberAlarms {
             }
             Event::Joined { .. } => {
                 self.grace_from = at;
-                alarms.deactivate(STATE_DAMAGED);
+                alarms.deactivate(AlarmKind::ClusterStateDamaged);
             }
             _ => {}
         }
@@ -61,7 +56,7 @@ impl MemberAlarms {
     pub fn update(&mut self, node: &Machine, at: u64, alarms: &mut Alarms) {
         let is_over = |id: &NodeId| node.member(*id).is_none() || node.is_running(*id);
         for (_, name) in self.absent.extract_if(.., |id, _| is_over(id)) {
-            alarms.deactivate(&format!("node_down/{name}"));
+            alarms.deactivate(AlarmKind::NodeDown.of(name));
         }
         for (member, is_running) in node.members() {
             if !is_running && at >= self.grace_from + START_GRACE && !self.absent.contains_key(&member.id) {
@@ -76,13 +71,13 @@ impl MemberAlarms {
         let message = format!(
             "{name} is down: {reason}. Start it, or run `flockmq cluster force-leave {name}` if it is gone for good"
         );
-        alarms.activate(&format!("node_down/{name}"), json!({ "node": name.as_str() }), message);
+        alarms.activate(AlarmKind::NodeDown.of(name), json!({ "node": name.as_str() }), message);
     }
 
     fn update_not_joined_alarm(&mut self, node: &Machine, at: u64, alarms: &mut Alarms) {
         let Some(member) = node.replaced_member().and_then(|replaced_member| replaced_member.members.first()) else {
             if self.waits_since.take().is_some() {
-                alarms.deactivate(NOT_JOINED);
+                alarms.deactivate(AlarmKind::NodeNotJoined);
             }
             return;
         };
@@ -96,7 +91,7 @@ impl MemberAlarms {
              data. Run `flockmq cluster join {member}` here. If this node is meant to stay alone, run `flockmq cluster \
              force-leave {own}` on {member}, or `flockmq cluster leave` here"
         );
-        alarms.activate(NOT_JOINED, json!({ "node": member.as_str() }), message);
+        alarms.activate(AlarmKind::NodeNotJoined, json!({ "node": member.as_str() }), message);
     }
 }
 
@@ -120,16 +115,17 @@ pub(super) fn report_damaged_state_file(saved: &SavedState, alarms: &mut Alarms)
         SavedState::FromCopy(_) => {
             let message = "cluster.state in the data directory was damaged or missing, and is restored from its copy. Nothing is \
                            lost. Look for errors of the disk (dmesg, smartctl)";
-            alarms.activate(STATE_DAMAGED, json!({ "restored": true }), message.to_owned());
-            alarms.deactivate(STATE_DAMAGED);
+            alarms.activate(AlarmKind::ClusterStateDamaged, json!({ "restored": true }), message.to_owned());
+            alarms.deactivate(AlarmKind::ClusterStateDamaged);
         }
         SavedState::Lost => {
             let message = format!(
                 "cluster.state in the data directory is damaged and has no readable copy. This node runs alone, with its data and \
                  a new identity. If it was a member of a cluster, run `flockmq cluster join` with the name of another member; \
-                 otherwise `flockmq alarms deactivate {STATE_DAMAGED}`"
+                 otherwise `flockmq alarms deactivate {}`",
+                AlarmKind::ClusterStateDamaged
             );
-            alarms.activate(STATE_DAMAGED, json!({ "restored": false }), message);
+            alarms.activate(AlarmKind::ClusterStateDamaged, json!({ "restored": false }), message);
         }
     }
 }

@@ -15,7 +15,7 @@ use platform::inbox::Sender;
 use serde_json::Value;
 use tokio::sync::oneshot;
 
-use crate::alarms::Alarm;
+use crate::alarms::{Alarm, AlarmName};
 use crate::records::{RecordSnapshot, RecordWrite};
 use crate::shard::lanes::LaneBacklog;
 use crate::shard::message::{BufferPoolPolicy, OutgoingLaneConnection, Reply, ShardNotification};
@@ -186,9 +186,9 @@ pub enum AlarmCommand {
     /// Deletes the past alarms.
     ClearPast,
     /// Activates an alarm unless it is active.
-    Activate { name: String, details: Value, message: String },
+    Activate { name: AlarmName, details: Value, message: String },
     /// Activates an alarm, or updates its details and message if it is already active.
-    Update { name: String, details: Value, message: String },
+    Update { name: AlarmName, details: Value, message: String },
     /// Clears an alarm; `false` if it is not active.
     Deactivate { name: String, reply: Reply<bool> },
     /// Replaces the `alarm.*` settings.
@@ -226,18 +226,19 @@ impl ControlHandle {
     }
 
     /// Activates an alarm unless it is active.
-    pub fn activate_alarm(&self, name: &str, details: Value, message: String) {
-        self.tell(AlarmCommand::Activate { name: name.to_owned(), details, message });
+    pub fn activate_alarm(&self, name: impl Into<AlarmName>, details: Value, message: String) {
+        self.tell(AlarmCommand::Activate { name: name.into(), details, message });
     }
 
     /// Activates an alarm, or updates its details and message if it is already active.
-    pub fn update_alarm(&self, name: &str, details: Value, message: String) {
-        self.tell(AlarmCommand::Update { name: name.to_owned(), details, message });
+    pub fn update_alarm(&self, name: impl Into<AlarmName>, details: Value, message: String) {
+        self.tell(AlarmCommand::Update { name: name.into(), details, message });
     }
 
     /// Deactivates an alarm if it is active.
-    pub fn deactivate_alarm(&self, name: &str) {
-        drop(self.ask(|reply| AlarmCommand::Deactivate { name: name.to_owned(), reply }));
+    pub fn deactivate_alarm(&self, name: impl Into<AlarmName>) {
+        let name = name.into().as_str().to_owned();
+        drop(self.ask(|reply| AlarmCommand::Deactivate { name, reply }));
     }
 
     /// Sends a command that has no answer.

@@ -8,7 +8,7 @@ use cluster::NodeName;
 use parking_lot::Mutex;
 use serde_json::json;
 
-use crate::alarms::Alarms;
+use crate::alarms::{AlarmKind, Alarms};
 
 /// The advice in each message about an old node.
 pub const UPGRADE_ADVICE: &str = "Upgrade all nodes to 0.6 first, or stop all nodes and start them with this version";
@@ -44,7 +44,7 @@ impl OldNodes {
     /// Keeps one alarm active for each old node. Call this regularly.
     pub(super) fn update_alarms(&self, alarms: &mut Alarms) {
         self.0.lock().retain(|name, last_met| {
-            let alarm = format!("node_too_old/{name}");
+            let alarm = AlarmKind::NodeTooOld.of(name);
             let is_running = last_met.is_some_and(|at| at.elapsed() < FORGET_AFTER);
             if is_running {
                 alarms.activate(&alarm, json!({ "node": name.as_str() }), old_node_message(name));

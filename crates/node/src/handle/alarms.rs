@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::alarms::Alarm;
+use crate::alarms::{Alarm, AlarmName};
 use crate::control::message::{AlarmCommand, ControlHandle};
 
 /// Raises, ends and lists the alarms of this node, from any thread.
@@ -11,17 +11,17 @@ pub struct AlarmHandle(pub(crate) ControlHandle);
 
 impl AlarmHandle {
     /// Activates an alarm unless it is active.
-    pub fn activate(&self, name: &str, details: Value, message: String) {
+    pub fn activate(&self, name: impl Into<AlarmName>, details: Value, message: String) {
         self.0.activate_alarm(name, details, message);
     }
 
     /// Activates an alarm, or updates its details and message if it is already active.
-    pub fn update(&self, name: &str, details: Value, message: String) {
+    pub fn update(&self, name: impl Into<AlarmName>, details: Value, message: String) {
         self.0.update_alarm(name, details, message);
     }
 
     /// Deactivates an alarm if it is active.
-    pub fn deactivate(&self, name: &str) {
+    pub fn deactivate(&self, name: impl Into<AlarmName>) {
         self.0.deactivate_alarm(name);
     }
 

@@ -15,6 +15,7 @@ use super::gateway::GatewayListener;
 use super::settings::{addresses_overlap, build_listener, have_address_conflict, invalid_gateways, routing_quotas};
 use super::tls::ListenerTlsState;
 use super::{GenerationState, Listeners, crl, quic};
+use crate::alarms::AlarmKind;
 use crate::control::message::{AlarmCommand, ControlHandle};
 use crate::listener::Listener;
 use crate::shard::message::{ListenerGeneration, ShardCommand, ShardHandle};
@@ -173,7 +174,7 @@ impl ListenerChange {
             if listeners.find(id).is_err() {
                 tracing::info!(listener = %id, clients = old.listener.open_connection_count(), "a listener was removed");
                 old.close(ListenerState::Stopped, &shards).await;
-                control.deactivate_alarm(&format!("listener_stopped/{id}"));
+                control.deactivate_alarm(AlarmKind::ListenerStopped.of(id));
             } else if let Some(port) = &old.quic {
                 port.close(&old.listener);
             }

@@ -10,25 +10,10 @@ use platform::format::size;
 use serde_json::json;
 
 use super::{ClusterView, ReplicaHost};
+use crate::alarms::AlarmKind;
 use crate::control::message::ControlHandle;
 use crate::status::{GroupStatus, ImportProgress, MoveStage, MoveStatus, QueueStatus, ReplicaStatus, Role};
 
-const NO_QUORUM: &str = "sessions_no_quorum";
-const GROUP_NO_QUORUM: &str = "sessions_group_no_quorum";
-const DATA_NEEDED: &str = "sessions_data_needed";
-const NO_COPY: &str = "sessions_no_copy";
-const COPY_MISSING: &str = "sessions_copy_missing";
-const NOT_REPLICATED: &str = "sessions_not_replicated";
-const DISK_FULL: &str = "sessions_disk_full";
-const DISK_SLOW: &str = "sessions_disk_slow";
-const MEMORY_FULL: &str = "sessions_memory_full";
-const NOT_FOUNDED: &str = "sessions_not_founded";
-const DIVERGED: &str = "sessions_diverged";
-const DAMAGED: &str = "sessions_damaged";
-const RECOVERED: &str = "sessions_recovered";
-const QUEUE_HIGH: &str = "sessions_queue_high";
-const QUEUE_GAP: &str = "sessions_queue_gap";
-const ALONE: &str = "sessions_alone";
 /// Maximum number of queues that an alarm message names. `NAME_BYTES_MAX` limits the length of each name.
 const NAMED_MAX: usize = 3;
 const NAME_BYTES_MAX: usize = 128;
@@ -43,8 +28,8 @@ const FIRST_COPIES: &str = "This new node is getting its replicas of the session
 #[derive(Default)]
 pub struct ReplicaAlarmState {
     look_at: u64,
-    /// The current faults by alarm name, each with the time at which it was first seen.
-    faults: BTreeMap<&'static str, u64>,
+    /// The current faults by their alarm, each with the time at which it was first seen.
+    faults: BTreeMap<AlarmKind, u64>,
     /// For each session group, the last Raft log index at each of the recent checks, oldest first. A replica counts as lagging if it has not reached
     /// the oldest of these indexes.
     ends: [[u64; (LASTING_MS / LOOK_MS) as usize]; SessionGroup::SUBGROUPS + 1],
@@ -168,7 +153,7 @@ impl ReplicaHost {
         self.alarms.faults.retain(|name, _| {
             let lasts = faults.iter().any(|(fault, _)| fault == name);
             if !lasts {
-                control.deactivate_alarm(name);
+                control.deactivate_alarm(*name);
             }
             lasts
         });
@@ -182,12 +167,12 @@ impl ReplicaHost {
         }
         for (name, message) in faults {
             let since = *self.alarms.faults.entry(name).or_insert(now.at);
-            if name == QUEUE_HIGH {
+            if name == AlarmKind::SessionsQueueHigh {
                 // Raise this alarm without delay, so that it comes before messages are dropped.
                 control.update_alarm(name, json!({ "queues": queues_high }), message);
             } else if now.at >= since + LASTING_MS {
                 let mut details = json!({ "unheard": unheard, "copies": copies, "copies_wanted": copies_wanted });
-                if name == GROUP_NO_QUORUM {
+                if name == AlarmKind::SessionsGroupNoQuorum {
                     details["groups"] = groups.iter().filter(|it| !it.has_quorum).map(|it| it.group).collect();
                 }
                 control.update_alarm(name, details, message);
@@ -195,9 +180,8 @@ impl ReplicaHost {
         }
     }
 
-    /// Returns the current alarms with their messages. An alarm that affects all clients or their data must be listed in
-    /// `problems.rs`.
-    fn faults(&self, status: &ReplicaStatus, all: &[(SessionGroup, ReplicaMetrics)]) -> Vec<(&'static str, String)> {
+    /// Returns the current alarms with their messages.
+    fn faults(&self, status: &ReplicaStatus, all: &[(SessionGroup, ReplicaMetrics)]) -> Vec<(AlarmKind, String)> {
         let Some((replicas, view)) = self.driver.replicas().zip(self.driver.view()) else { return Vec::new() };
         let reports = || all.iter().map(|(_, metrics)| &metrics.group);
         let crowded = all.iter().flat_map(|(_, metrics)| metrics.crowded.1.iter().cloned()).collect();
@@ -207,12 +191,13 @@ impl ReplicaHost {
             let message = "This node refuses persistent sessions and all messages of QoS 1 and 2: it has no data or no list of members, and its cluster may be \
                            out of reach. `flockmq cluster discovery` shows who is silent. If this is a new cluster, start \
                            these nodes or run `flockmq durable found`";
-            return vec![(NOT_FOUNDED, message.to_owned())];
+            return vec![(AlarmKind::SessionsNotFounded, message.to_owned())];
         }
-        let shortage = reports().find_map(|report| report.shortage).map_or((DISK_FULL, None), |shortage| {
+        let shortage = reports().find_map(|report| report.shortage);
+        let shortage = shortage.map_or((AlarmKind::SessionsDiskFull, None), |shortage| {
             let (name, node, what) = match shortage {
-                Shortage::Disk(node) => (DISK_FULL, node, "disk"),
-                Shortage::Memory(node) => (MEMORY_FULL, node, "memory (node.max_memory)"),
+                Shortage::Disk(node) => (AlarmKind::SessionsDiskFull, node, "disk"),
+                Shortage::Memory(node) => (AlarmKind::SessionsMemoryFull, node, "memory (node.max_memory)"),
             };
             let message = format!(
                 "The {what} of {} is nearly full. So the largest queues lose their oldest messages or refuse new ones (mqueue_overflow), \
@@ -224,11 +209,11 @@ impl ReplicaHost {
         });
         let missed_peer = reports().find_map(|report| report.missed_peer).filter(|_| status.is_alone);
         let faults = [
-            (NO_QUORUM, self.no_quorum_message(status)),
-            (GROUP_NO_QUORUM, groups::no_quorum_message(status)),
-            (DATA_NEEDED, data_needed_message(view, all)),
+            (AlarmKind::SessionsNoQuorum, self.no_quorum_message(status)),
+            (AlarmKind::SessionsGroupNoQuorum, groups::no_quorum_message(status)),
+            (AlarmKind::SessionsDataNeeded, data_needed_message(view, all)),
             (
-                NO_COPY,
+                AlarmKind::SessionsNoCopy,
                 if status.groups.is_empty() {
                     no_local_replica_message(status)
                 } else {
@@ -237,15 +222,15 @@ impl ReplicaHost {
                 },
             ),
             (
-                COPY_MISSING,
+                AlarmKind::SessionsCopyMissing,
                 missing_replica_message(status).map(|message| groups::with_groups_lacking_copies(status, message)),
             ),
             shortage,
-            (DISK_SLOW, reports().find_map(|report| report.slow_disk).map(disk_slow_message)),
-            (QUEUE_HIGH, queue_high_message((status.queues_high as usize, crowded))),
-            (QUEUE_GAP, queue_gap_message(all)),
-            (ALONE, missed_peer.map(|peer| running_alone_message(&view.node_name(peer)))),
-            (NOT_REPLICATED, self.not_replicated_message(status)),
+            (AlarmKind::SessionsDiskSlow, reports().find_map(|report| report.slow_disk).map(disk_slow_message)),
+            (AlarmKind::SessionsQueueHigh, queue_high_message((status.queues_high as usize, crowded))),
+            (AlarmKind::SessionsQueueGap, queue_gap_message(all)),
+            (AlarmKind::SessionsAlone, missed_peer.map(|peer| running_alone_message(&view.node_name(peer)))),
+            (AlarmKind::SessionsNotReplicated, self.not_replicated_message(status)),
         ];
         faults.into_iter().filter_map(|(name, message)| Some((name, message?))).collect()
     }
@@ -308,9 +293,10 @@ impl ReplicaHost {
                     "The other nodes went on without messages that this node has; one of them has started on an old copy of its disk. \
                      This node adds its queues to theirs, so messages may come twice and out of order, also with QoS 2. Changes of \
                      subscriptions may be lost. This alarm stays until it is cleared: flockmq \
-                     alarms deactivate {DIVERGED}"
+                     alarms deactivate {}",
+                    AlarmKind::SessionsDiverged
                 );
-                control.activate_alarm(DIVERGED, json!({}), of_group(message));
+                control.activate_alarm(AlarmKind::SessionsDiverged, json!({}), of_group(message));
             }
             Event::Alone { without } => {
                 let without = self.driver.view().map(|view| view.node_name(without)).unwrap_or_default();
@@ -337,24 +323,26 @@ impl ReplicaHost {
                 };
                 let message = format!(
                     "Queued messages are damaged on the disk of this node. {fate}. Check the disk. This alarm stays until it is \
-                     cleared: flockmq alarms deactivate {DAMAGED}"
+                     cleared: flockmq alarms deactivate {}",
+                    AlarmKind::SessionsDamaged
                 );
-                control.update_alarm(DAMAGED, json!({}), message);
+                control.update_alarm(AlarmKind::SessionsDamaged, json!({}), message);
             }
             Event::Recovered { gone, is_empty } => {
                 let gone = self.driver.view().map(|view| view.sorted_node_names(&gone)).unwrap_or_default();
                 if let Some(group) = group {
                     let (details, message) = self.alarms.recovered.add(group as u8, gone, is_empty);
                     tracing::warn!(group, is_empty, "a session group goes on without most of its copies");
-                    return control.update_alarm(RECOVERED, details, message);
+                    return control.update_alarm(AlarmKind::SessionsRecovered, details, message);
                 }
                 let message = format!(
                     "The copies of the sessions on {} are removed, damaged or restored from a backup, and the others were no quorum. The cluster goes on with \
                      the longest copy that is left. Messages and subscriptions that only the former had are lost. This alarm stays \
-                     until it is cleared: flockmq alarms deactivate {RECOVERED}",
-                    gone.join(", ")
+                     until it is cleared: flockmq alarms deactivate {}",
+                    gone.join(", "),
+                    AlarmKind::SessionsRecovered
                 );
-                control.activate_alarm(RECOVERED, json!({ "gone": gone }), message);
+                control.activate_alarm(AlarmKind::SessionsRecovered, json!({ "gone": gone }), message);
             }
         }
     }

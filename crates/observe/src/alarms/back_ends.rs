@@ -7,7 +7,7 @@ use std::time::Duration;
 use auth::{AccessControl, BackEndMetrics, FailingDefaultAcl};
 use serde_json::{Value, json};
 
-use node::AlarmHandle;
+use node::{AlarmHandle, AlarmKind, AlarmName};
 
 /// Interval at which the back ends are checked.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -31,7 +31,7 @@ pub async fn watch(access_control: Arc<AccessControl>, alarms: AlarmHandle) {
 }
 
 /// The name, the details and the message of an alarm.
-type Alarm = (String, Value, String);
+type Alarm = (AlarmName, Value, String);
 
 fn outage_alarm(BackEndMetrics { name, down, .. }: &BackEndMetrics) -> Option<Alarm> {
     let error = down.as_ref()?;
@@ -39,7 +39,7 @@ fn outage_alarm(BackEndMetrics { name, down, .. }: &BackEndMetrics) -> Option<Al
         "{name} does not answer ({error}). Clients that only it knows are refused until it does; connected ones stay. \
          The node tries it again when a client asks"
     );
-    Some((format!("login_back_end_down/{name}"), json!({ "back_end": name, "error": error }), message))
+    Some((AlarmKind::LoginBackEndDown.of(name), json!({ "back_end": name, "error": error }), message))
 }
 
 fn failover_alarm(BackEndMetrics { name, bypassed_server, .. }: &BackEndMetrics) -> Option<Alarm> {
@@ -48,7 +48,7 @@ fn failover_alarm(BackEndMetrics { name, bypassed_server, .. }: &BackEndMetrics)
         "{name} uses another server, because {server} has failed or was too slow. The node tries that one again once a minute, \
          when a client asks"
     );
-    Some((format!("login_back_end_failover/{name}"), json!({ "back_end": name, "server": server }), message))
+    Some((AlarmKind::LoginBackEndFailover.of(name), json!({ "back_end": name, "server": server }), message))
 }
 
 fn unanswered_acl_alarm(FailingDefaultAcl { back_end, line, error }: FailingDefaultAcl) -> Alarm {
@@ -58,5 +58,5 @@ fn unanswered_acl_alarm(FailingDefaultAcl { back_end, line, error }: FailingDefa
          for logins only, remove that setting ({origin}) and run `flockmq plugins reload emqx_auth_{back_end}`"
     );
     let details = json!({ "back_end": back_end, "setting": key, "origin": origin, "error": error });
-    (format!("shipped_acl_unanswered/{back_end}"), details, message)
+    (AlarmKind::ShippedAclUnanswered.of(back_end), details, message)
 }

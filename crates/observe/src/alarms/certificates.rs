@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use net::tls::expiry::{Dated, Expiry};
-use node::AlarmHandle;
+use node::{AlarmHandle, AlarmKind, AlarmName};
 use platform::Clock;
 use serde_json::{Value, json};
 
@@ -26,7 +26,7 @@ type Alarm = (Value, String, usize);
 
 /// Activates and deactivates the alarms, until the future is dropped.
 pub async fn watch(alarms: &AlarmHandle, look: impl Fn() -> TlsState) {
-    let mut known: BTreeMap<String, Alarm> = BTreeMap::new();
+    let mut known: BTreeMap<AlarmName, Alarm> = BTreeMap::new();
     loop {
         _ = platform::task::spawn_blocking(net::tls::in_use::follow_changes).await;
         let current = alarms_of(look(), Clock::epoch().0);
@@ -41,7 +41,7 @@ pub async fn watch(alarms: &AlarmHandle, look: impl Fn() -> TlsState) {
     }
 }
 
-fn alarms_of(mut state: TlsState, now: u64) -> BTreeMap<String, Alarm> {
+fn alarms_of(mut state: TlsState, now: u64) -> BTreeMap<AlarmName, Alarm> {
     let mut all = BTreeMap::new();
     // Of each port and kind, the earliest end counts.
     state.expiries.sort_by_key(|expiry| expiry.end);
@@ -54,15 +54,15 @@ fn alarms_of(mut state: TlsState, now: u64) -> BTreeMap<String, Alarm> {
         };
         let alarm =
             || (json!({ "expires_at": expiry.end / 1000, "file": expiry.file }), expiry_message(expiry, due), due);
-        all.entry(format!("certificate_expires/{}{suffix}", expiry.user)).or_insert_with(alarm);
+        all.entry(AlarmKind::CertificateExpires.of(format_args!("{}{suffix}", expiry.user))).or_insert_with(alarm);
     }
     for (id, lists) in state.missing_lists {
         let message = format!("{id} lacks the revocation list of {lists}. Clients that need a full list are refused");
-        all.insert(format!("crl_missing/{id}"), (json!({ "lists": lists }), message, 0));
+        all.insert(AlarmKind::CrlMissing.of(id), (json!({ "lists": lists }), message, 0));
     }
     for (id, why) in state.reload_faults {
         let message = format!("{id} still uses an old TLS file: {why}");
-        all.insert(format!("tls_file_invalid/{id}"), (json!({ "error": why }), message, 0));
+        all.insert(AlarmKind::TlsFileInvalid.of(id), (json!({ "error": why }), message, 0));
     }
     all
 }

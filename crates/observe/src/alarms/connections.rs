@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use node::listeners::Listeners;
-use node::{AlarmHandle, CongestedClient, Node};
+use node::{AlarmHandle, AlarmKind, AlarmName, CongestedClient, Node};
 use platform::Clock;
 use platform::format::local_time;
 use serde_json::json;
@@ -17,7 +17,7 @@ const FILES_MS: u64 = 5_000;
 
 /// The alarms of congested clients, by name: when the congestion was last seen, and how long it must be absent to end the
 /// alarm.
-type CongestionAlarms = BTreeMap<String, (Instant, Duration)>;
+type CongestionAlarms = BTreeMap<AlarmName, (Instant, Duration)>;
 
 /// Activates and deactivates the alarms about connections, until the future is dropped.
 pub async fn watch(node: &Node) {
@@ -56,7 +56,7 @@ fn check_cut_off(named: &mut [Vec<String>; 2], node: &Node) {
         "These clients are disconnected, as the ACL denies a message that they will send again. \
          Add a rule that allows it, or set acl_deny_action = ignore to acknowledge and drop it: {messages}"
     );
-    let alarms = [("acl_denies_session", of_sessions), ("acl_denies_messages", of_messages)];
+    let alarms = [(AlarmKind::AclDeniesSession, of_sessions), (AlarmKind::AclDeniesMessages, of_messages)];
     for (((alarm, text), found), named) in alarms.into_iter().zip(found).zip(named) {
         match found.is_empty() {
             _ if found == *named => {}
@@ -71,14 +71,14 @@ fn check_cut_off(named: &mut [Vec<String>; 2], node: &Node) {
 /// ends only when 1 % of the connections are free, so that it does not flap.
 fn check_listeners(full: &mut BTreeSet<Arc<String>>, listeners: &Listeners, alarms: &AlarmHandle) {
     for removed in full.extract_if(.., |id| listeners.all_with_status().all(|(listener, _)| listener.id != *id)) {
-        alarms.deactivate(&format!("listener_full/{removed}"));
+        alarms.deactivate(AlarmKind::ListenerFull.of(removed));
     }
     for (listener, is_open) in listeners.all_with_status() {
         let (id, current, max) = (&listener.id, listener.open_connection_count(), listener.connections_max);
         if is_open && current >= max {
             full.insert(id.clone());
             let message = format!("{id} has reached max_connections ({max}) and refuses new clients");
-            alarms.activate(&format!("listener_full/{id}"), json!({ "max_connections": max }), message);
+            alarms.activate(AlarmKind::ListenerFull.of(id), json!({ "max_connections": max }), message);
         } else if is_open
             && Clock::epoch().0.abs_diff(listener.counts.lacked_files_at.load(Ordering::Relaxed)) < FILES_MS
         {
@@ -87,9 +87,9 @@ fn check_listeners(full: &mut BTreeSet<Arc<String>>, listeners: &Listeners, alar
             let message = format!(
                 "{id} accepts no clients, as the open files are used up. Raise their limit ({max}) by LimitNOFILE or `ulimit -n`"
             );
-            alarms.activate(&format!("listener_full/{id}"), json!({ "max_open_files": max }), message);
+            alarms.activate(AlarmKind::ListenerFull.of(id), json!({ "max_open_files": max }), message);
         } else if (!is_open || current < max - max / 100) && full.remove(id) {
-            alarms.deactivate(&format!("listener_full/{id}"));
+            alarms.deactivate(AlarmKind::ListenerFull.of(id));
         }
     }
 }
@@ -109,7 +109,7 @@ async fn check_clients(congested: &mut CongestionAlarms, node: &Node) {
 }
 
 /// Activates the congestion alarm of a client, and returns the name of the alarm.
-fn raise_congestion_alarm(congested: &CongestedClient, alarms: &AlarmHandle) -> String {
+fn raise_congestion_alarm(congested: &CongestedClient, alarms: &AlarmHandle) -> AlarmName {
     let CongestedClient { client, bytes, .. } = congested;
     let username = client.username.as_deref().unwrap_or("unknown_user");
     let details = json!({
@@ -124,7 +124,7 @@ fn raise_congestion_alarm(congested: &CongestedClient, alarms: &AlarmHandle) -> 
         "send_pend": bytes,
         "mqueue_len": client.mqueue_len,
     });
-    let name = format!("conn_congestion/{}/{username}", client.client_id);
+    let name = AlarmKind::ConnCongestion.of(format_args!("{}/{username}", client.client_id));
     let message = format!("connection congested: {details}");
     alarms.activate(&name, details, message);
     name

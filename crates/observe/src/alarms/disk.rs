@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::json;
 use store::{Damage, Store};
 
-use node::AlarmHandle;
+use node::{AlarmHandle, AlarmKind};
 use platform::disk::Disk;
 
 /// Interval at which the disk thread and the store are checked.
@@ -28,7 +28,7 @@ pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, alarms: AlarmHan
         check_progress(&disk, &unanswered, &alarms);
         for damage in store.take_damage() {
             let details = json!({ "files": damage.files, "backup": damage.backup });
-            alarms.activate("store_damaged", details, describe_damage(&damage));
+            alarms.activate(AlarmKind::StoreDamaged, details, describe_damage(&damage));
         }
         let mut write_error = disk.write_error();
         let is_full = || platform::host::disk_space(&data_dir).is_some_and(|(free, _)| free < FULL_BYTES);
@@ -43,7 +43,7 @@ pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, alarms: AlarmHan
                  loses them. Look for errors of the disk (dmesg, smartctl) and replace it if there are any. This alarm stays until it is \
                  cleared: flockmq alarms deactivate disk_sync_failed"
             );
-            alarms.activate("disk_sync_failed", json!({ "error": error }), message);
+            alarms.activate(AlarmKind::DiskSyncFailed, json!({ "error": error }), message);
         }
         match write_error {
             Some(error) => {
@@ -51,9 +51,9 @@ pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, alarms: AlarmHan
                     "Records cannot be written ({error}). Publishers of retained and delayed messages, and of those for sessions on disk, get no \
                      acknowledgement until the disk takes them. Make room there, or look for its errors (dmesg)"
                 );
-                alarms.activate("disk_write_failed", json!({ "error": error }), message);
+                alarms.activate(AlarmKind::DiskWriteFailed, json!({ "error": error }), message);
             }
-            None if written == WRITTEN_CHECKS => alarms.deactivate("disk_write_failed"),
+            None if written == WRITTEN_CHECKS => alarms.deactivate(AlarmKind::DiskWriteFailed),
             None => {}
         }
         platform::task::tick(CHECK_EVERY).await;
@@ -69,11 +69,11 @@ fn check_progress(disk: &Disk, unanswered: &Arc<AtomicU32>, alarms: &AlarmHandle
         disk.when_written(Box::new(move || unanswered.store(0, Ordering::Relaxed)));
     }
     if checks < STUCK_CHECKS || disk.write_error().is_some() {
-        return alarms.deactivate("disk_stuck");
+        return alarms.deactivate(AlarmKind::DiskStuck);
     }
     let message = "The disk does not answer. Publishers of retained and delayed messages, and of those for sessions on disk, get no \
                    acknowledgement until it does. Look for its errors (dmesg)";
-    alarms.activate("disk_stuck", json!({}), message.into());
+    alarms.activate(AlarmKind::DiskStuck, json!({}), message.into());
 }
 
 /// Describes the cause, the possible loss, and where the damaged files are.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use config::HostAlarms;
 use serde_json::json;
 
-use node::AlarmHandle;
+use node::{AlarmHandle, AlarmKind};
 use platform::cgroup::CgroupChain;
 use platform::host::{self, ProcessorTime};
 
@@ -23,7 +23,6 @@ pub async fn watch(settings: HostAlarms, data_dir: PathBuf, alarms: AlarmHandle)
 }
 
 async fn watch_processors(settings: HostAlarms, alarms: &AlarmHandle) {
-    const NAME: &str = "high_cpu_usage";
     let (high, low) = (f64::from(settings.cpu_high_watermark), f64::from(settings.cpu_low_watermark));
     let mut last = ProcessorTime::default();
     host::processor_percent(&mut last);
@@ -32,15 +31,14 @@ async fn watch_processors(settings: HostAlarms, alarms: &AlarmHandle) {
         let usage = host::processor_percent(&mut last);
         if usage >= high {
             let details = json!({ "usage": usage, "high_watermark": high, "low_watermark": low });
-            alarms.activate(NAME, details, format!("{usage}% cpu usage"));
+            alarms.activate(AlarmKind::HighCpuUsage, details, format!("{usage}% cpu usage"));
         } else if usage <= low {
-            alarms.deactivate(NAME);
+            alarms.deactivate(AlarmKind::HighCpuUsage);
         }
     }
 }
 
 async fn watch_memory(settings: HostAlarms, alarms: &AlarmHandle) {
-    const NAME: &str = "high_system_memory_usage";
     let high = f64::from(settings.sysmem_high_watermark);
     let groups = CgroupChain::of_this_process();
     loop {
@@ -52,15 +50,15 @@ async fn watch_memory(settings: HostAlarms, alarms: &AlarmHandle) {
         let usage = used as f64 * 100.0 / total.max(1) as f64;
         if usage > high {
             let message = format!("System memory usage is higher than {high:?}%");
-            alarms.activate(NAME, json!({ "usage": usage, "high_watermark": high }), message);
+            let details = json!({ "usage": usage, "high_watermark": high });
+            alarms.activate(AlarmKind::HighSystemMemoryUsage, details, message);
         } else {
-            alarms.deactivate(NAME);
+            alarms.deactivate(AlarmKind::HighSystemMemoryUsage);
         }
     }
 }
 
 async fn watch_disk(data_dir: PathBuf, alarms: &AlarmHandle) {
-    const NAME: &str = "low_disk_space";
     loop {
         let dir = data_dir.clone();
         // A network disk that hangs must not block the control thread.
@@ -68,13 +66,10 @@ async fn watch_disk(data_dir: PathBuf, alarms: &AlarmHandle) {
         if let Ok(Some((available, total))) = space {
             let reserve = (total / DISK_SHARE).min(DISK_RESERVE_MAX);
             if available < reserve {
-                alarms.activate(
-                    NAME,
-                    json!({ "available": available, "total": total }),
-                    disk_message(&data_dir, available, total),
-                );
+                let details = json!({ "available": available, "total": total });
+                alarms.activate(AlarmKind::LowDiskSpace, details, disk_message(&data_dir, available, total));
             } else if available > reserve + reserve / 4 {
-                alarms.deactivate(NAME);
+                alarms.deactivate(AlarmKind::LowDiskSpace);
             }
         }
         tokio::time::sleep(DISK_CHECK_EVERY).await;

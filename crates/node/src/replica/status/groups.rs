@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::RECOVERED;
+use crate::alarms::AlarmKind;
 use crate::status::{GroupStatus, MoveStage, ReplicaStatus};
 
 /// Maximum number of queues in [`ReplicaStatus::largest_queues`].
@@ -153,8 +153,9 @@ impl RecoveredGroups {
             fates.map(|(groups, fate)| format!("The session groups {} {fate}", numbers(groups.iter().copied())));
         let message = format!(
             "Copies of the sessions are removed, damaged or restored from a backup, and the others were no quorum. {}. Other nodes \
-             may name further groups. This alarm stays until it is cleared: flockmq alarms deactivate {RECOVERED}",
-            fates.collect::<Vec<_>>().join(". ")
+             may name further groups. This alarm stays until it is cleared: flockmq alarms deactivate {}",
+            fates.collect::<Vec<_>>().join(". "),
+            AlarmKind::SessionsRecovered
         );
         (json!({ "gone": self.gone, "groups": self.continued, "empty_groups": self.emptied }), message)
     }
