@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use config::human;
 use jiff::civil::{DateTime, date};
+use jiff::fmt::temporal::DateTimePrinter;
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 
@@ -34,7 +35,8 @@ pub fn size(bytes: u64) -> String {
 
 /// Formats milliseconds since 1970 as local time: `2020-02-21 09:39:58`.
 pub fn local_time(ms: u64) -> String {
-    to_local(ms).strftime("%Y-%m-%d %H:%M:%S").to_string()
+    const PRINTER: DateTimePrinter = DateTimePrinter::new().separator(b' ').precision(Some(0));
+    PRINTER.datetime_to_string(&to_local(ms))
 }
 
 /// Formats seconds since 1970 as local time with its offset: `2024-03-05T08:00:00+01:00`.

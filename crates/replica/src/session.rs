@@ -152,7 +152,7 @@ impl Session {
 
     #[inline]
     pub fn queue_mut(&mut self) -> &mut Queue {
-        self.queue.unpacked_mut(|| limits_of(self.rules, &self.facts))
+        self.queue.unpacked_mut(|| limits(self.rules, &self.facts))
     }
 
     /// Frees the memory that the queue of a session without a connection does not need.
@@ -164,7 +164,7 @@ impl Session {
     }
 
     pub fn queue_limits(&self) -> QueueLimits {
-        limits_of(self.rules, &self.facts)
+        limits(self.rules, &self.facts)
     }
 
     pub fn queue_rules(&self) -> QueueRules {
@@ -331,18 +331,19 @@ pub(crate) fn connected_at(mut facts: &[u8]) -> Option<Epoch> {
     codec::take::<ConnectionFacts<'_>>(&mut facts).map(|facts| Epoch(facts.connected_at))
 }
 
-pub(crate) fn limits_of(rules: SessionRules, facts: &[u8]) -> QueueLimits {
-    let Some(ConnectionFacts { window: in_flight, queue_bytes_max: bytes, refuses_at, qos0_max: qos0, .. }) =
-        codec::take(&mut &*facts)
-    else {
+fn limits(rules: SessionRules, facts: &[u8]) -> QueueLimits {
+    codec::take::<ConnectionFacts<'_>>(&mut &*facts).map(|facts| client_limits(rules, &facts)).unwrap_or_else(|| {
         let plain = QueueLimits { count: rules.queue_max.into(), ..QueueLimits::default() };
-        return Declared::decode(facts).map_or(plain, |declared| declared.limits());
-    };
+        Declared::decode(facts).map_or(plain, |declared| declared.limits())
+    })
+}
+
+pub(crate) fn client_limits(rules: SessionRules, facts: &ConnectionFacts<'_>) -> QueueLimits {
     QueueLimits {
-        count: refuses_at.unwrap_or(rules.queue_max).into(),
-        bytes,
-        refuses: refuses_at.is_some(),
-        in_flight,
-        qos0,
+        count: facts.refuses_at.unwrap_or(rules.queue_max).into(),
+        bytes: facts.queue_bytes_max,
+        refuses: facts.refuses_at.is_some(),
+        in_flight: facts.window,
+        qos0: facts.qos0_max,
     }
 }

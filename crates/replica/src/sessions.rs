@@ -55,13 +55,14 @@ use crate::filters::{Subscriber, SubscriptionIndex};
 use crate::kind::Kind;
 use crate::notice::{FlushBarrier, Notice, StoredProfile, WantedEvents};
 use crate::queues::backlog::BlockPool;
+use crate::queues::limits::AbsentLimits;
 use crate::queues::room::QueueRoom;
 use crate::queues::walk::{QueueOwner, WorkQueues};
 use crate::relays::ended::EndedSubscriptions;
 use crate::relays::formats::RelayProgress;
 use crate::remote::audience::Audience;
 use crate::request::{AttachmentToken, ConnectionFacts, SessionUpdate, Subscription};
-use crate::session::{DetachReason, Session, SessionPresence};
+use crate::session::{DetachReason, Session, SessionPresence, client_limits};
 use crate::shortage::marks::Mark;
 use crate::table::SessionTable;
 use crate::views::trace::ReplicaTrace;
@@ -144,6 +145,7 @@ pub struct Sessions {
     /// The numbers of offline sessions and of their subscriptions, by the node of the last connection. They may be 0.
     pub(crate) detached: BTreeMap<NodeKey, (BucketCounts, BucketCounts)>,
     pub(crate) detached_tags: Tags,
+    absent_limits: AbsentLimits,
     /// The slots of the sessions that store sink buffers. They are neither in `attached` nor in `detached`.
     pub(crate) buffers: BTreeSet<u32>,
     /// The streams and declared queues among them.
@@ -423,6 +425,7 @@ impl Sessions {
         self.readers.extend(facts.as_ref().and_then(AbsentReader::from_facts).map(|reader| (slot, reader)));
         self.silent.extend(session.silent_since().map(|index| (session.node, index, slot)));
         self.timers.extend(session.next_timer_at().map(|at| Timer { at, slot }));
+        self.absent_limits.set(slot, facts.as_ref().map(|facts| client_limits(session.rules, facts)));
         let bucket = self.detached_tags.set(slot, &session.id, facts.and_then(|it| it.username));
         if !self.detached.contains_key(&session.node) {
             self.detached.retain(|_, (sessions, _)| sessions.total() > 0);
@@ -445,6 +448,7 @@ impl Sessions {
             return self.declared.remove(slot);
         }
         self.readers.remove(&slot);
+        self.absent_limits.set(slot, None);
         if let Some(index) = session.silent_since() {
             self.silent.remove(&(session.node, index, slot));
         }

@@ -376,7 +376,7 @@ async fn subscriptions_of(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Subscription
     let wanted = ids.clone();
     let infos = node.query_all_shards(move |view| view.subscriptions(&wanted));
     let mut all: Vec<broker::SubscriptionInfo> = infos.await.into_iter().flatten().collect();
-    all.sort_by(|a, b| a.filter.cmp(&b.filter));
+    all.chunk_by_mut(|a, b| a.client_id == b.client_id).for_each(|own| own.sort_by(|a, b| a.filter.cmp(&b.filter)));
     sort_like(&ids, &mut all, |it| &it.client_id);
     let subscription = |info: broker::SubscriptionInfo| Subscription {
         node: node.name().to_owned(),

@@ -1,7 +1,7 @@
 //! Prints any JSON document for people: a list as an aligned table, and an object as a line for each field.
 
-use std::fmt::{self, Write};
-use std::iter::{once, repeat_n};
+use std::fmt;
+use std::iter::once;
 
 use platform::format::local_time;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
@@ -46,19 +46,27 @@ impl Table {
             self.columns =
                 if item.is_object() { fields.map(|(name, _)| name.clone()).collect() } else { vec![String::new()] };
         }
+        self.add_cells(|path| cell(item, path));
+    }
+
+    fn add_cells(&mut self, cell: impl Fn(&str) -> Option<String>) {
         for paths in &self.columns {
-            self.cells.extend(paths.split('?').find_map(|path| cell(item, path)));
+            self.cells.extend(paths.split('?').find_map(&cell));
             self.ends.push(self.cells.len());
         }
     }
 
     /// Like [`Table::add`], but it builds only the fields that the columns need.
     pub fn add_json(&mut self, text: &str) -> serde_json::Result<()> {
-        let item = match text.starts_with('{') && !self.fields.is_empty() {
-            true => serde_json::Deserializer::from_str(text).deserialize_map(&*self)?,
-            false => serde_json::from_str(text)?,
-        };
-        self.add(&item);
+        if !text.starts_with('{') || self.fields.is_empty() {
+            return serde_json::from_str(text).map(|item| self.add(&item));
+        }
+        let fields = serde_json::Deserializer::from_str(text).deserialize_map(&*self)?;
+        let field = |name: &str| fields.iter().find(|(own, _)| *own == name).map(|(_, value)| value);
+        self.add_cells(|path| match field(path) {
+            Some(value) => self::text(path, &[value]),
+            None => path.split_once('.').and_then(|(first, rest)| selected(field(first)?, rest, path)),
+        });
         Ok(())
     }
 
@@ -78,22 +86,22 @@ impl Table {
 }
 
 impl<'a> Visitor<'a> for &Table {
-    type Value = Value;
+    type Value = Vec<(&'a str, Value)>;
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("an object")
     }
 
-    fn visit_map<A: MapAccess<'a>>(self, mut all: A) -> Result<Value, A::Error> {
-        let mut wanted = Map::new();
+    fn visit_map<A: MapAccess<'a>>(self, mut all: A) -> Result<Self::Value, A::Error> {
+        let mut wanted = Vec::with_capacity(self.fields.len());
         while let Some(name) = all.next_key::<&str>()? {
             if self.fields.iter().any(|it| it == name) {
-                wanted.insert(name.to_owned(), all.next_value()?);
+                wanted.push((name, all.next_value()?));
             } else {
                 all.next_value::<IgnoredAny>()?;
             }
         }
-        Ok(wanted.into())
+        Ok(wanted)
     }
 }
 
@@ -176,6 +184,11 @@ fn heading(path: &str) -> String {
 }
 
 fn cell(item: &Value, path: &str) -> Option<String> {
+    selected(item, path, path)
+}
+
+/// Formats the values at a path as those of the field `name`.
+fn selected(item: &Value, path: &str, name: &str) -> Option<String> {
     /// Follows a path through objects and lists. The name of a field may have dots too.
     fn select<'a>(value: &'a Value, path: &str, found: &mut Vec<&'a Value>) {
         match value {
@@ -188,12 +201,9 @@ fn cell(item: &Value, path: &str) -> Option<String> {
             },
         }
     }
-    if let Some(value) = item.get(path) {
-        return text(path, &[value]);
-    }
     let mut found = Vec::new();
     select(item, path, &mut found);
-    text(path, &found)
+    text(name, &found)
 }
 
 /// Formats the values of one field. The counters of several nodes are added up.
@@ -202,7 +212,7 @@ fn text(name: &str, values: &[&Value]) -> Option<String> {
         return Some(sum.to_string());
     }
     let is_time =
-        ["at", "until", "expired", "time", "since", "complete_since"].contains(&name) || name.ends_with("_at");
+        || ["at", "until", "expired", "time", "since", "complete_since"].contains(&name) || name.ends_with("_at");
     let one = |value: &Value| match value {
         Value::Null => None,
         Value::Bool(is_true) => Some(if *is_true { "yes" } else { "no" }.to_owned()),
@@ -213,9 +223,10 @@ fn text(name: &str, values: &[&Value]) -> Option<String> {
         }
         Value::String(text) => Some(escape_control_characters(text)),
         // The API counts in seconds, milliseconds or microseconds since 1970.
-        _ => Some(match value.as_u64().filter(|_| is_time) {
+        _ => Some(match value.as_u64().filter(|_| is_time()) {
             Some(time @ ..100_000_000_000) => local_time(time * 1_000),
             Some(time) => local_time(if time < 100_000_000_000_000 { time } else { time / 1_000 }),
+            None if value.is_number() => value.to_string(),
             None => escape_control_characters(value["message"].as_str().unwrap_or(&value.to_string())),
         }),
     };
@@ -232,7 +243,7 @@ fn text(name: &str, values: &[&Value]) -> Option<String> {
 
 pub(super) fn align<'a, I: Iterator<Item = Vec<&'a str>>>(rows: impl Fn() -> I) -> String {
     let width_of = |cell: &str| if cell.is_ascii() { cell.len() } else { cell.width() };
-    let (mut widths, mut text) = (Vec::new(), String::new());
+    let (mut widths, mut text, blanks) = (Vec::new(), String::new(), " ".repeat(WIDTH_MAX + 2));
     for row in rows() {
         widths.resize(row.len(), 0);
         let fitting = widths.iter_mut().zip(row.into_iter().map(width_of)).filter(|(_, cell)| *cell <= WIDTH_MAX);
@@ -242,9 +253,9 @@ pub(super) fn align<'a, I: Iterator<Item = Vec<&'a str>>>(rows: impl Fn() -> I) 
         let Some((last, cells)) = row.split_last() else { continue };
         for (cell, width) in cells.iter().zip(&widths) {
             text += cell;
-            text.extend(repeat_n(' ', width.saturating_sub(width_of(cell)) + 2));
+            text += &blanks[..width.saturating_sub(width_of(cell)) + 2];
         }
-        let _ = writeln!(text, "{last}");
+        text.extend([last, "\n"]);
     }
     text
 }

@@ -67,8 +67,8 @@ pub async fn select_clients(node: &Node, chosen: ClientSelector, item: ListItem,
 
 async fn select_by_bucket(node: &Node, counts: &BucketCounts, item: ListItem, part: ListRange) -> SelectedClients {
     let (buckets, before) = counts.locate(part.skip..part.skip.saturating_add(part.limit));
-    let chosen = ClientSelector::Matching(Some(Sieve::Buckets(buckets)), Arc::new(|_| true));
-    let mut index = build_client_index(node, chosen).await;
+    let sieve = Sieve::Buckets(buckets);
+    let mut index = in_steps(node, move |view, from| view.sift_clients(from, &sieve, None)).await;
     let selected = platform::task::spawn_blocking(move || {
         index.sort_by_cached_key(|(id, _)| (bucket_of(id), id.clone()));
         select_range(&index, item, part.skip - before, part.limit)
@@ -78,6 +78,14 @@ async fn select_by_bucket(node: &Node, counts: &BucketCounts, item: ListItem, pa
 
 /// Brings the items that the shards have returned for some clients into the order of their ids.
 pub fn sort_like<T>(ids: &[Arc<str>], items: &mut [T], id_of: impl Fn(&T) -> &str) {
+    let mut rest = ids.iter().peekable();
+    let follows = |item: &T| {
+        while rest.next_if(|id| ***id != *id_of(item)).is_some() {}
+        rest.peek().is_some()
+    };
+    if items.iter().all(follows) {
+        return;
+    }
     let positions = HashMap::<&str, usize>::from_iter(ids.iter().map(|id| &**id).zip(0..));
     items.sort_by_cached_key(|item| positions.get(id_of(item)).copied());
 }
@@ -109,36 +117,30 @@ async fn build_client_index(node: &Node, chosen: ClientSelector) -> Vec<(Arc<str
             return entries.into_iter().flatten().take(1).collect();
         }
     };
-    let (sieve, matches) = (&sieve, &matches);
-    let of_shard = |shard| async move {
-        match sieve.clone() {
-            None => {
-                let matches = matches.clone();
-                in_steps(node, shard, move |view, from| view.scan_clients(from, &*matches)).await
-            }
-            Some(sieve) => {
-                let matches = matches.clone();
-                in_steps(node, shard, move |view, from| view.sift_clients(from, &sieve, &*matches)).await
-            }
-        }
-    };
-    join_all((0..node.shard_count()).map(of_shard)).await.into_iter().flatten().collect()
+    match sieve {
+        None => in_steps(node, move |view, from| view.scan_clients(from, &*matches)).await,
+        Some(sieve) => in_steps(node, move |view, from| view.sift_clients(from, &sieve, Some(&*matches))).await,
+    }
 }
 
+/// Runs a search on all shards.
 async fn in_steps<Cursor: Default + Send + 'static>(
     node: &Node,
-    shard: usize,
-    step: impl Fn(ShardView<'_>, Cursor) -> (Index, Option<Cursor>) + Clone + Send + 'static,
+    step: impl Fn(ShardView<'_>, Cursor) -> (Index, Option<Cursor>) + Clone + Send + Sync + 'static,
 ) -> Index {
-    let (mut all, mut next) = (Vec::new(), Some(Cursor::default()));
-    while let Some(from) = next {
-        let step = step.clone();
-        // A shard that is stopping has no answer.
-        let (part, further) = node.query_shard(shard, move |view| step(view, from)).await.unwrap_or_default();
-        all.extend(part);
-        next = further;
-    }
-    all
+    let step = &step;
+    let of_shard = |shard| async move {
+        let (mut all, mut next) = (Vec::new(), Some(Cursor::default()));
+        while let Some(from) = next {
+            let step = step.clone();
+            // A shard that is stopping has no answer.
+            let (part, further) = node.query_shard(shard, move |view| step(view, from)).await.unwrap_or_default();
+            all.extend(part);
+            next = further;
+        }
+        all
+    };
+    join_all((0..node.shard_count()).map(of_shard)).await.into_iter().flatten().collect()
 }
 
 /// Partially sorts an index: only the `limit` entries from `skip` on are sorted and at their final positions.

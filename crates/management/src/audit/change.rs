@@ -146,7 +146,7 @@ pub fn sanitize_text(given: &str) -> String {
 pub fn escape_control_characters(text: &str) -> String {
     // The second kind reverses the rest of a line.
     let is_control = |c: char| c.is_control() || matches!(c, '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}');
-    if !text.chars().any(|c| is_control(c) || c == '\\') {
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'[' | b']'..=b'~')) {
         return text.to_owned();
     }
     let mut plain = String::with_capacity(text.len() + 8);

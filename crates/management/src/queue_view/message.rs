@@ -150,7 +150,7 @@ pub fn properties_json(properties: Properties<'_>) -> Map<String, Value> {
             Property::ResponseTopic(topic) => ("response_topic", json!(topic)),
             Property::CorrelationData(data) => ("correlation_data", json!(String::from_utf8_lossy(data))),
             Property::User((name, value)) => {
-                users.insert(name.to_owned(), json!(value));
+                users.insert(name.to_owned(), value.into());
                 continue;
             }
             _ => continue,

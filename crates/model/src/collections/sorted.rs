@@ -179,6 +179,10 @@ impl<T: Keyed> SortedSet<T> {
         // Find the last chunk (run) whose first key is not greater than the searched key.
         let Some(run) = behind.checked_sub(1) else { return Err((0, 0)) };
         let items = &self.runs[run];
+        // A start loads its keys in order.
+        if behind == self.runs.len() && is_recent && items[items.len() - 1].key() < key {
+            return Err((run, items.len()));
+        }
         let code = items[0].code().map(|_| OffsetValueCode::new(key, items[0].key()));
         let position = items.binary_search_by(|item| item.code().cmp(&code).then_with(|| item.key().cmp(key)));
         position.map(|at| (run, at)).map_err(|at| (run, at))

@@ -102,10 +102,10 @@ impl<'a> ShardView<'a> {
         self,
         SiftCursor { source, from }: SiftCursor,
         sieve: &Sieve,
-        matches: impl FnMut(&ClientListFields<'_>) -> bool,
+        matches: Option<&dyn Fn(&ClientListFields<'_>) -> bool>,
     ) -> (Vec<IndexEntry>, Option<SiftCursor>) {
         let step = match source.checked_sub(1) {
-            None => Some(self.shard.directory().sift_clients(from, sieve, matches)),
+            None => Some(self.shard.directory().sift_clients(from, sieve, |it| matches.is_none_or(|test| test(it)))),
             Some(group) => self.replica.and_then(|replica| replica.sift_clients(group, from, sieve, matches)),
         };
         match step {

@@ -9,7 +9,7 @@ use crate::request::{AUTO, BacklogSize};
 /// Maximum number of QoS 1 and 2 messages that one request to shorten a queue drops.
 pub(crate) const SHORTENED_MAX: u64 = 32_768;
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct QueueLimits {
     /// Maximum number of messages in the backlog; 0 means no limit.
     pub count: u64,
@@ -44,6 +44,32 @@ impl QueueLimits {
 
     pub fn are_reached(&self, count: u64, bytes: u64) -> bool {
         (1..=count).contains(&self.count) || (1..=bytes).contains(&self.bytes)
+    }
+}
+
+/// The limits of the absent clients. A broadcast would spend most of its time on decoding them from the facts of each session.
+#[derive(Default)]
+pub(crate) struct AbsentLimits {
+    /// Zones and tenants have few different limits. A session with further ones is missing here.
+    distinct: Vec<QueueLimits>,
+    /// The index in `distinct` for each slot, or `u8::MAX`.
+    by_slot: Vec<u8>,
+}
+
+impl AbsentLimits {
+    pub fn set(&mut self, slot: u32, limits: Option<QueueLimits>) {
+        let index = limits.map_or(u8::MAX.into(), |limits| {
+            let index = self.distinct.iter().position(|it| *it == limits).unwrap_or(self.distinct.len());
+            self.distinct.extend((index == self.distinct.len() && index < u8::MAX.into()).then_some(limits));
+            index
+        });
+        self.by_slot.resize(self.by_slot.len().max(slot as usize + 1), u8::MAX);
+        self.by_slot[slot as usize] = index as u8;
+    }
+
+    #[inline]
+    pub fn get(&self, slot: u32) -> Option<QueueLimits> {
+        self.distinct.get(usize::from(*self.by_slot.get(slot as usize)?)).copied()
     }
 }
 
@@ -117,5 +143,20 @@ impl QueueContents {
             backlog.pop().into_iter().for_each(&mut dropped);
         }
         before - backlog.len
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slot_has_its_own_limits_or_none() {
+        let (mut all, limits) =
+            (AbsentLimits::default(), |count: u32| QueueLimits { count: count.into(), ..Default::default() });
+        (0..600).for_each(|slot| all.set(slot, Some(limits(slot % 300))));
+        all.set(7, None);
+        let expected = |slot| (slot != 7 && slot < 600 && slot % 300 < 255).then(|| limits(slot % 300));
+        assert!((0..700).all(|slot| all.get(slot) == expected(slot)));
     }
 }

@@ -68,6 +68,7 @@ impl Sessions {
             self.session_bytes += session.snapshot_bytes();
             self.work.needs_new_version = true;
             let limits = session.queue_limits();
+            self.absent_limits.set(slot, self.absent_limits.get(slot).map(|_| limits));
             self.change_queue(slot, |editor| editor.queue.limits = limits);
         }
     }

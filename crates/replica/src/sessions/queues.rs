@@ -21,7 +21,7 @@ use crate::queues::queue::{FlowControl, Queue};
 use crate::queues::room::QueueRoom;
 use crate::queues::walk::QueueOwner;
 use crate::request::{BacklogSize, ConnAddress};
-use crate::session::{Session, limits_of};
+use crate::session::Session;
 use crate::shortage::marks::Mark;
 
 /// A queue counts as crowded when it reaches this percentage of its byte limit.
@@ -203,12 +203,11 @@ impl Sessions {
         messages: &[ArrivingMessage<'_>],
         like: QueueItem,
     ) -> bool {
+        let Some(limits) = self.absent_limits.get(slot) else { return false };
         let session = &mut self.table[slot];
-        if session.is_attached() || session.kind() != Kind::Client {
-            return false;
-        }
+        debug_assert!(!session.is_attached() && limits == session.queue_limits(), "the limits follow each change");
         let fits = |len, bytes| {
-            let limits = limits_of(session.rules, &session.facts).within(self.counters.room);
+            let limits = limits.within(self.counters.room);
             let is_short = |limit: u64| limit == 0 || len < limit;
             [limits.count, limits.qos0.into(), session.rules.queue_max.into()].into_iter().all(is_short)
                 && !crowds(bytes, limits)

@@ -1,6 +1,7 @@
 //! Lists of offline replicated sessions, for operators. No shard has these sessions. Exactly one node lists each session, if
 //! possible the node of its last connection. In a divided cluster that node must be a voter of the session's subgroup.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,8 +22,9 @@ use mqtt::topic::ParsedFilter;
 use crate::declared::Declared;
 use crate::instance::ProposalOrigin;
 use crate::kind::Kind;
+use crate::queues::queue::Queue;
 use crate::request::{ConnectionFacts, Extension, Request, SessionUpdate, Subscription};
-use crate::session::{Session, SessionPresence};
+use crate::session::{Session, SessionPresence, client_limits};
 use crate::sessions::Sessions;
 use crate::{Replica, Replicas, SessionGroup};
 
@@ -42,14 +44,22 @@ struct ListedSession<'a> {
     of_groups: (u64, u64),
 }
 
+fn index_entry(session: &Session) -> (Arc<str>, usize) {
+    (Arc::from(&*session.id), session.subscription_count())
+}
+
 impl<'a> ListedSession<'a> {
     fn into_index_entry(self) -> (Arc<str>, usize) {
-        (Arc::from(&*self.session.id), self.session.subscription_count())
+        index_entry(self.session)
+    }
+
+    /// It may have to be unpacked, so a caller keeps it.
+    fn queue(&self) -> Cow<'a, Queue> {
+        self.session.queue.view(|| client_limits(self.session.rules, &self.facts))
     }
 
     fn list_fields(&self) -> ClientListFields<'a> {
-        let ListedSession { session, facts, disconnected_at, of_groups } = self;
-        let queue = session.queue();
+        let (ListedSession { session, facts, disconnected_at, of_groups }, queue) = (self, self.queue());
         let is_member = || session.subscriptions.iter().any(|it| split_shared_filter(&it.filter).is_some());
         let returned = if queue.shared_group_count() > 0 && is_member() { queue.shared_group_count() } else { 0 };
         ClientListFields {
@@ -139,12 +149,15 @@ impl Replicas {
         group: usize,
         from: u32,
         sieve: &Sieve,
-        mut matches: impl FnMut(&ClientListFields<'_>) -> bool,
+        matches: Option<&dyn Fn(&ClientListFields<'_>) -> bool>,
     ) -> Option<ListStep> {
         let participant = self.all_participants().nth(group)?;
         let (slots, next) = participant.sessions().detached_tags.sift(from, sieve);
-        let listed = slots.into_iter().filter_map(|slot| participant.listed_session_at(slot));
-        Some((listed.filter(|it| matches(&it.list_fields())).map(ListedSession::into_index_entry).collect(), next))
+        let passes = |slot: &u32| {
+            matches.is_none_or(|test| participant.listed_session_at(*slot).is_some_and(|it| test(&it.list_fields())))
+        };
+        let listed = slots.into_iter().filter(passes).filter_map(|slot| participant.listed_client_at(slot));
+        Some((listed.map(index_entry).collect(), next))
     }
 
     /// Adds the items that this node lists.
@@ -211,12 +224,11 @@ impl Replicas {
 
     pub fn client(&self, id: &str) -> Option<ClientInfo> {
         let listed = self.participant_for(id).find_listed_session(id)?;
-        let ClientListFields { protocol, mqueue_bytes, mqueue_dropped, .. } = listed.list_fields();
-        let ListedSession { session, facts, disconnected_at, of_groups } = listed;
+        let (queue, ListedSession { session, facts, disconnected_at, of_groups }) = (listed.queue(), listed);
         Some(ClientInfo {
             client_id: id.to_owned(),
             username: facts.username.map(str::to_owned),
-            protocol,
+            protocol: Protocol::new(facts.level, Gateway::from_listener_id(facts.listener)),
             peer: facts.peer,
             listener: facts.listener_id().to_owned(),
             zone: facts.zone.to_owned(),
@@ -232,12 +244,12 @@ impl Replicas {
             expiry_interval: session.rules.expiry,
             subscriptions: session.subscription_count(),
             subscriptions_max: 0,
-            inflight: session.queue().window.len(),
+            inflight: queue.window.len(),
             inflight_max: 0,
-            mqueue_len: (session.queue().backlog.len + of_groups.0) as usize,
-            mqueue_bytes,
-            mqueue_max: session.queue_limits().count_max() as usize,
-            mqueue_dropped,
+            mqueue_len: (queue.backlog.len + of_groups.0) as usize,
+            mqueue_bytes: queue.backlog.bytes + of_groups.1,
+            mqueue_max: client_limits(session.rules, &facts).count_max() as usize,
+            mqueue_dropped: session.dropped.into(),
             awaiting_rel: session.awaiting_rel.ids.len(),
             awaiting_rel_max: 0,
             packets_in: 0,
@@ -267,8 +279,9 @@ impl Replicas {
             no_local: Options::unpack(s.options).no_local,
             retain_as_published: Options::unpack(s.options).retain_as_published,
         };
-        let listed = self.participant_for(id).find_listed_session(id)?;
-        Some(listed.session.subscriptions.iter().filter(|s| !is_marker(&s.filter)).map(info).collect())
+        let participant = self.participant_for(id);
+        let session = participant.listed_client_at(participant.sessions().table.find(id)?)?;
+        Some(session.subscriptions.iter().filter(|s| !is_marker(&s.filter)).map(info).collect())
     }
 
     /// The filters for which no shard has a route, each with the last node of its session. In a divided cluster they are those of
@@ -391,8 +404,14 @@ impl Replica {
         self.group.voter_nodes().filter(|voter| self.running.contains(voter))
     }
 
+    fn listed_client_at(&self, slot: u32) -> Option<&Session> {
+        let session = self.sessions().table.pages.get(slot)?;
+        (!session.is_attached() && session.kind() == Kind::Client && self.lists_sessions_of(session.node))
+            .then_some(session)
+    }
+
     fn listed_session_at(&self, slot: u32) -> Option<ListedSession<'_>> {
-        let session = self.sessions().table.pages.get(slot).filter(|session| self.lists_sessions_of(session.node))?;
+        let session = self.listed_client_at(slot)?;
         let SessionPresence::Detached { unix, .. } = session.presence else { return None };
         let Sessions { filters, work_queues, .. } = self.sessions();
         let is_first = |key: &str| filters.groups.get(key).is_some_and(|all| all.nth(0).is_session(slot));

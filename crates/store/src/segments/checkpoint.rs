@@ -11,11 +11,14 @@ use super::reader::record_at;
 use super::record::{self, HEADER_BYTES};
 
 pub const COPIES: [&str; 2] = ["checkpoint-a", "checkpoint-b"];
+/// The files are synced after so many bytes. One large sync at their end would hold up the syncs of the journal.
+const STEP_BYTES: usize = 4 << 20;
 
 /// A checkpoint that is being written. Its files are deleted on drop unless it was committed.
 pub struct NewCheckpoint {
     files: Vec<(PathBuf, File)>,
     pieces: u64,
+    unsynced: usize,
 }
 
 impl NewCheckpoint {
@@ -23,7 +26,7 @@ impl NewCheckpoint {
         crate::create_private_folder(&catalog.dir)?;
         let paths = COPIES.map(|name| catalog.dir.join(format!("new-{name}")));
         let files = paths.into_iter().map(|path| create_new(&path).map(|file| (path, file)));
-        Ok(NewCheckpoint { files: files.collect::<io::Result<_>>()?, pieces: 0 })
+        Ok(NewCheckpoint { files: files.collect::<io::Result<_>>()?, pieces: 0, unsynced: 0 })
     }
 
     /// Appends a piece of the checkpoint to both files. `piece` must not be empty: an empty record is the end mark.
@@ -31,12 +34,19 @@ impl NewCheckpoint {
         let mut bytes = Vec::with_capacity(HEADER_BYTES + piece.len());
         self.pieces += 1;
         record::encode(&mut bytes, 0, self.pieces, &[piece]);
-        self.files.iter_mut().try_for_each(|(_, file)| file.write_all(&bytes))
+        self.files.iter_mut().try_for_each(|(_, file)| file.write_all(&bytes))?;
+        self.unsynced += bytes.len();
+        if self.unsynced >= STEP_BYTES { self.sync() } else { Ok(()) }
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        self.unsynced = 0;
+        self.files.iter().try_for_each(|(_, file)| file.sync_data())
     }
 
     pub fn commit(mut self, catalog: &Catalog) -> io::Result<()> {
         self.add(&[])?;
-        self.files.iter().try_for_each(|(_, file)| file.sync_data())?;
+        self.sync()?;
         self.files.iter().zip(COPIES).try_for_each(|((path, _), name)| fs::rename(path, catalog.dir.join(name)))?;
         catalog.sync_directories()
     }
