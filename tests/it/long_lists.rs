@@ -25,7 +25,7 @@ const GROWING: [(&str, usize); 9] = [
     ("routes", 1),
     ("subscriptions", 2),
 ];
-/// All other lists with pages, by a part of their paths. docs/limits.md names those whose page reads more than itself.
+/// All other lists with pages, by a part of their paths. docs/dev/defects.md names those that can be long.
 const OTHERS: &str = "{clientid} {username} {name} {topic} dead_letters auth_clientid audit buffers rules banned delayed \
                       devices shared tenants";
 

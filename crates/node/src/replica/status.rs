@@ -335,11 +335,14 @@ impl ReplicaHost {
                     tracing::warn!(group, is_empty, "a session group goes on without most of its copies");
                     return control.update_alarm(AlarmKind::SessionsRecovered, details, message);
                 }
+                // After a restore, no former member has a name.
+                let mut names = gone.clone();
+                names.dedup();
                 let message = format!(
                     "The copies of the sessions on {} are removed, damaged or restored from a backup, and the others were no quorum. The cluster goes on with \
                      the longest copy that is left. Messages and subscriptions that only the former had are lost. This alarm stays \
                      until it is cleared: flockmq alarms deactivate {}",
-                    gone.join(", "),
+                    names.join(", "),
                     AlarmKind::SessionsRecovered
                 );
                 control.activate_alarm(AlarmKind::SessionsRecovered, json!({ "gone": gone }), message);
