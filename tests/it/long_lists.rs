@@ -27,7 +27,7 @@ const GROWING: [(&str, usize); 9] = [
 ];
 /// All other lists with pages, by a part of their paths. docs/dev/defects.md names those that can be long.
 const OTHERS: &str = "{clientid} {username} {name} {topic} dead_letters auth_clientid audit buffers rules banned delayed \
-                      devices shared tenants";
+                      devices shared tenant";
 
 /// Returns some fields of each item, from all pages.
 fn all(node: &Node, list: &str, limit: usize, fields: &[&str]) -> Vec<String> {
@@ -161,9 +161,9 @@ fn the_routes_of_a_long_list_name_their_nodes_once() {
 fn a_page_among_ten_times_the_entries_takes_at_most_three_times_the_work() {
     let node = &cluster_with(1, |node| {
         node.set("mqtt.session_durability", "quorum");
-        node.set("auth.mnesia.new_passwords", "sha256");
         node.set("listener.tcp.external.max_conn_rate", "100000");
     })[0];
+    ctl(node, "conf set auth.mnesia.new_passwords=sha256").ok();
     let document = platform(node, "GET /api/v4/openapi.json", "");
     let has_pages = |path: &Value| path["get"]["parameters"].to_string().contains(r#""_page""#);
     let paged = document["paths"].as_object().unwrap().iter().filter(|(_, path)| has_pages(path));
