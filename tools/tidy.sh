@@ -72,9 +72,9 @@ for crate in mqtt cluster consensus model streams replica broker control schemas
 			grep -vE '(^[^:]*/tests?(/|\.rs))|//|std::net::(SocketAddr|IpAddr|\{((IpAddr|Ipv[46]Addr|SocketAddr)(, )?)+\})' || true)
 done
 
-# The broker and the node treat a gateway by its properties in config, never by its name. Comments and tests may name one.
+# The broker and the node treat a gateway by its properties in config, never by its name. Comments, tests and the table of alarms may name one.
 while IFS= read -r line; do fault "names a gateway: $line"; done < <(
-	find crates/{model,replica,broker,node}/src -name '*.rs' ! -name tests.rs ! -path '*/tests/*' -exec awk '
+	find crates/{model,replica,broker,node}/src -name '*.rs' ! -path '*/alarms/kinds.rs' ! -name tests.rs ! -path '*/tests/*' -exec awk '
 		/^mod tests \{/ { nextfile }
 		{ code = tolower($0); sub(/\/\/.*/, "", code) }
 		code ~ /lwm2m|stomp|coap|mqtt.?sn|(^|[^a-z0-9])sn([^a-z0-9]|$)/ { print FILENAME ":" FNR }' {} +)

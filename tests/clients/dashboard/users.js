@@ -77,7 +77,8 @@ await step("the order of an ACL list decides, but not for a superuser", async ()
 });
 
 await step("the ACL file is checked, saved for all nodes, and given up again", async () => {
-  const client = await connect(b, "c");
+  // The session "c" of the last step belongs to its user until each node has learned of its end.
+  const client = await connect(b, "of-the-file");
   const area = main.locator("textarea");
   await open("authorization/file");
   const shipped = await area.inputValue();
