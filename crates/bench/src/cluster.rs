@@ -57,8 +57,10 @@ impl Cluster {
             node.await_start(START_LIMIT, |node| match broker.kind {
                 // These two open their ports before they serve.
                 Kind::FlockMq | Kind::Emqx44 => node.output().contains("is running now"),
-                // Its sessions need a leader.
-                Kind::Nats => clients::resume(node.address(), &node.name(), 0, Duration::from_secs(5)).is_ok(),
+                // Its sessions need a leader. Its client ids cannot have dots.
+                Kind::Nats => {
+                    clients::resume(node.address(), &node.name().replace('.', "-"), 0, Duration::from_secs(5)).is_ok()
+                }
                 _ => TcpStream::connect(listener(node, setup.needs)).is_ok(),
             })?;
         }
