@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Test: a small fleet keeps its messages, sessions and presence through an upgrade, kill -9, a replaced node and a full restart.
+# Test: a small fleet keeps its messages, sessions and presence through an upgrade, kill -9, a replaced node, a full restart and a restore.
 # Takes: 150 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"

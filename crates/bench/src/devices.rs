@@ -26,7 +26,7 @@ pub(crate) use balancer::{Choice, Roaming, Steering, share};
 pub(crate) use device::delivery;
 pub(crate) use findings::{Findings, Rule};
 pub(crate) use generator::run as run_generator;
-pub(crate) use ledger::{Account, Counts, Duty, Ledger, View};
+pub(crate) use ledger::{Account, Counts, Duty, Ledger, Mark, View};
 pub(crate) use lines::{Order, Report, Sequence, Setup, Spec, TURN, Will};
 pub(crate) use message::{PAYLOAD_BYTES, Presence};
 pub(crate) use roster::{DEVICES_PER_GENERATOR, Roster};

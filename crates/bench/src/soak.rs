@@ -1,4 +1,4 @@
-//! A fleet of devices on seven nodes, through an upgrade and faults. `docs/dev/benchmarks/fleet.md` has the method.
+//! A fleet of devices on seven nodes, through an upgrade, faults and a restore. `docs/dev/benchmarks/fleet.md` has the method.
 
 mod clients;
 mod events;

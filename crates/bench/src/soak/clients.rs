@@ -8,7 +8,7 @@ use super::run::{NODES, Run};
 use crate::Fallible;
 use crate::blocking::BlockingConnection;
 use crate::devices::{Duty, Findings, Job, Ledger, Order, PAYLOAD_BYTES, Pace, Presence, Sequence, Spec, TURN, View};
-use crate::devices::{Will, delivery};
+use crate::devices::{Mark, Will, delivery};
 use crate::dice::Dice;
 use crate::postgres::Postgres;
 use crate::wire::{self, Connect, Packet, Version};
@@ -141,6 +141,38 @@ impl<'a> Clients<'a> {
         self.run.fleet.require_each(0..self.run.plan.devices, "is away", |it| it.presence.is_some())
     }
 
+    /// All devices send DISCONNECT, and stay away.
+    pub fn disconnect(&self) -> Fallible<()> {
+        let (fleet, devices) = (&self.run.fleet, 0..self.run.plan.devices);
+        devices.clone().for_each(|device| fleet.lock().order(device, Order::Leave));
+        fleet.require_each(devices, "is still connected", |it| it.node.is_none())
+    }
+
+    /// Publishes a command for each device, and waits for the acknowledgements.
+    pub fn send_commands(&self, what: &str) -> Fallible<Mark> {
+        let (fleet, flows) = (&self.run.fleet, self.run.plan.devices..2 * self.run.plan.devices);
+        fleet.lock().order(self.commander, Order::Come);
+        flows.clone().for_each(|flow| fleet.lock().publish(flow, PAYLOAD_BYTES));
+        let mark = fleet.lock().ledger.mark(flows);
+        let sent = self.require(what, |ledger, findings| ledger.find_unacknowledged(&mark, findings));
+        fleet.lock().order(self.commander, Order::Leave);
+        sent.map(|()| mark)
+    }
+
+    pub fn await_commands(&self, what: &str, sent: &Mark) -> Fallible<()> {
+        self.require(what, |ledger, findings| ledger.find_missing(sent, None, findings))
+    }
+
+    /// The retained presence of all devices on this node.
+    pub fn retained(&self, node: SocketAddr) -> Fallible<View> {
+        let view = read_retained(node, self.run.plan.devices)?;
+        if view.len() < self.run.plan.devices {
+            Err(format!("only {} are retained", view.len()).into())
+        } else {
+            Ok(view)
+        }
+    }
+
     /// The stream and the queue exist from now on.
     pub fn note_declarations(&self) {
         let roster = &mut *self.run.fleet.lock();
@@ -150,17 +182,13 @@ impl<'a> Clients<'a> {
 
     /// A failed check does not end the run.
     pub fn check_all(&self, nodes: &[SocketAddr], event: &str) {
-        let (Run { fleet, plan, .. }, [.., replay]) = (self.run, self.consumers);
+        let (fleet, [.., replay]) = (&self.run.fleet, self.consumers);
         self.check(format!("presence ({event})"), |what| self.check_presence(nodes, what));
         self.check(format!("commands ({event})"), |what| {
-            fleet.lock().order(self.commander, Order::Come);
-            (plan.devices..2 * plan.devices).for_each(|flow| fleet.lock().publish(flow, PAYLOAD_BYTES));
-            let mark = fleet.lock().ledger.mark(plan.devices..2 * plan.devices);
-            let sent = self.require(what, |ledger, findings| ledger.find_unacknowledged(&mark, findings));
-            fleet.lock().order(self.commander, Order::Leave);
+            let sent = self.send_commands(what);
             // The sleepers find their commands in their queues.
             fleet.steer(|steering| steering.has_sleepers = false)?;
-            sent.and_then(|()| self.require(what, |ledger, findings| ledger.find_missing(&mark, None, findings)))
+            self.await_commands(what, &sent?)
         });
         self.check(format!("readings ({event})"), |what| self.check_readings(what, Some(replay)));
         let causes = std::mem::take(&mut fleet.lock().ledger.causes);

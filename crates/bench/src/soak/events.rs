@@ -1,7 +1,6 @@
-//! The course of a run: the events with their checks, and then a quiet phase.
+//! The course of a run: the events with their checks, a quiet phase, and the restore of its backup.
 
-use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::clients::Clients;
 use super::nodes::Nodes;
@@ -42,6 +41,7 @@ pub(super) fn play(nodes: &mut Nodes<'_>, clients: &Clients<'_>) -> Fallible<f64
     run.state().takes_readings = false;
     nodes.await_health()?;
     clients.check_all(&addresses, "end");
+    run.record(restore(nodes, clients));
     clients.check_replay();
     nodes.stream_megabytes()
 }
@@ -68,7 +68,8 @@ fn upgrade(nodes: &mut Nodes<'_>, clients: &Clients<'_>) -> Fallible<()> {
         nodes.start(node)?;
         settle(nodes, clients, &format!("node {} with {devices} devices", node + 1), begun)?;
     }
-    nodes.declare().map(|()| clients.note_declarations())
+    nodes.declare().map(|()| clients.note_declarations())?;
+    nodes.begin_backup()
 }
 
 /// Waits until the other nodes have all devices.
@@ -89,9 +90,7 @@ fn replace_fullest(nodes: &mut Nodes<'_>, clients: &Clients<'_>) -> Fallible<()>
     let loads = nodes.run.loads();
     let node = (0..NODES).max_by_key(|node| loads[*node]).unwrap_or(0);
     kill(nodes, clients, node)?;
-    let data = nodes.cluster.nodes[node].data_dir();
-    fs::remove_dir_all(&data)?;
-    fs::create_dir(&data)?;
+    nodes.lose_disk(node)?;
     nodes.start(node)?;
     nodes.join(node)
 }
@@ -99,4 +98,28 @@ fn replace_fullest(nodes: &mut Nodes<'_>, clients: &Clients<'_>) -> Fallible<()>
 fn restart_all(nodes: &mut Nodes<'_>, _: &Clients<'_>) -> Fallible<()> {
     nodes.stop(0..NODES);
     (0..NODES).try_for_each(|node| nodes.start(node))
+}
+
+/// All disks are lost while each device is away and has a command in its queue.
+fn restore(nodes: &mut Nodes<'_>, clients: &Clients<'_>) -> Fallible<()> {
+    let (run, addresses) = (nodes.run, nodes.cluster.addresses());
+    run.say("event: restore");
+    clients.disconnect()?;
+    let (commands, retained) = (clients.send_commands("the commands")?, clients.retained(addresses[0])?);
+    nodes.await_backup(Instant::now())?;
+    nodes.cluster.nodes.iter_mut().try_for_each(|node| node.kill())?;
+    (0..NODES).try_for_each(|node| nodes.lose_disk(node))?;
+    let begun = run.now();
+    nodes.restore()?;
+    run.retry("the retained messages of the backup", || match clients.retained(addresses[NODES - 1])? == retained {
+        true => Ok(()),
+        false => Err("they differ from those before".into()),
+    })?;
+    clients.connect()?;
+    settle(nodes, clients, "restore", begun)?;
+    clients.await_commands("the commands of the backup", &commands)?;
+    run.pause_until(run.now() + run.plan.interval)?;
+    run.state().takes_readings = false;
+    clients.check_all(&addresses, "restore");
+    Ok(())
 }

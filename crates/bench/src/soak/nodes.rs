@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use super::clients::{self, QUEUE, READINGS, SERVICE, STREAM};
@@ -19,6 +20,9 @@ const SETTINGS: &str = "allow_anonymous = false\n\
 const USERS_PER_IMPORT: usize = 5_000;
 /// Entries by which a healthy replica may lag under load.
 const LAG_MAX: u64 = 500;
+/// The target of the continuous backup and its secret key, in the directory of the run.
+const VAULT: &str = "vault";
+const KEY: &str = "backup.key";
 
 pub(super) struct Nodes<'a> {
     pub cluster: Cluster,
@@ -62,6 +66,49 @@ impl Nodes<'_> {
             })?;
         }
         Ok(())
+    }
+
+    fn backup_path(&self, name: &str) -> String {
+        self.run.plan.dir.join(name).to_string_lossy().into_owned()
+    }
+
+    pub fn begin_backup(&self) -> Fallible<()> {
+        let (node, vault) = (&self.cluster.nodes[0], self.backup_path(VAULT));
+        let key = node.json(&["backup", "key", &self.backup_path(KEY)])?;
+        node.control(&["conf", "set", "backup.key", key["public_key"].as_str().unwrap_or_default()])?;
+        fs::create_dir(&vault)?;
+        node.control(&["conf", "set", "backup.target", &vault])?;
+        self.await_backup(Instant::now())
+    }
+
+    /// Waits until the continuous backup has all up to that time.
+    pub fn await_backup(&self, until: Instant) -> Fallible<()> {
+        self.run.retry("the backup", || {
+            let (asked, status) = (Instant::now(), self.cluster.nodes[0].json(&["backup", "list"])?);
+            match status["lag_ms"].as_u64().filter(|_| status["error"].is_null() && status["spans"][0].is_object()) {
+                Some(lag) if until + Duration::from_millis(lag) <= asked => Ok(()),
+                _ => Err(format!("it trails: {status}").into()),
+            }
+        })
+    }
+
+    /// Empties the data directory of a node that has ended.
+    pub fn lose_disk(&self, node: usize) -> Fallible<()> {
+        let data = self.cluster.nodes[node].data_dir();
+        fs::remove_dir_all(&data)?;
+        Ok(fs::create_dir(&data)?)
+    }
+
+    /// Makes a cluster of empty nodes from the backup.
+    pub fn restore(&mut self) -> Fallible<()> {
+        let (vault, key) = (self.backup_path(VAULT), self.backup_path(KEY));
+        let said = self.cluster.nodes[0].control(&["backup", "restore", &vault, "--key", &key, "--no-start"])?;
+        self.run.say(said.trim_end());
+        (0..NODES).try_for_each(|node| self.start(node))?;
+        self.cluster.nodes[0].await_ready()?;
+        (1..NODES).try_for_each(|node| self.join(node))?;
+        self.await_health()?;
+        self.cluster.nodes[0].control(&["backup", "resume"]).map(drop)
     }
 
     pub fn stream_megabytes(&self) -> Fallible<f64> {
