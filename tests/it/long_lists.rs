@@ -140,12 +140,19 @@ fn the_routes_of_a_long_list_name_their_nodes_once() {
         absent.suback(id);
     }
     absent.close();
+    for (id, filter) in [("e", "own/0"), ("f", "mixed")] {
+        let mut other = nodes[0].connect(id).expiry(600).keep().open();
+        other.subscribe(filter, 1);
+        other.close();
+    }
     let mut clients = [(0, "a"), (0, "b"), (0, "c"), (1, "d")].map(|(at, id)| nodes[at].client(id));
     clients.iter_mut().for_each(|client| _ = client.subscribe("live", 1));
     clients[3].subscribe("$share/g/jobs", 1);
+    clients[3].subscribe("mixed", 1);
     let [here, there] = [&nodes[0].name, &nodes[1].name];
     let mut expected = Vec::from_iter(filters.iter().map(|filter| format!("{filter} {there}")));
     expected.extend([format!("live {here}"), format!("live {there}"), format!("jobs {there}")]);
+    expected.extend([format!("own/0 {here}"), format!("mixed {here}"), format!("mixed {there}")]);
     expected.sort();
     for node in &nodes {
         until("each route is on one page", || {
@@ -155,6 +162,16 @@ fn the_routes_of_a_long_list_name_their_nodes_once() {
         });
     }
     assert_eq!(all(&nodes[0], "routes?topic=own/7&", 9, &["node"]), [there.as_str()]);
+
+    let node = &cluster_with(1, |node| node.set("zone.external.max_subscriptions", "0"))[0];
+    let mut clients = ["a", "b"].map(|id| node.client(id));
+    for (client, some) in (0..2).cycle().zip(filters.chunks(100).chain([&filters[..100]])) {
+        let id = clients[client].send_subscribe(&Vec::from_iter(some.iter().map(String::as_str)), 1, vec![]);
+        clients[client].suback(id);
+    }
+    let listed = all(node, "routes?", 700, &["topic", "node"]);
+    let expected = BTreeSet::from_iter(filters.iter().map(|filter| format!("{filter} {}", node.name)));
+    assert_eq!((listed.len(), BTreeSet::from_iter(listed)), (DEVICES, expected));
 }
 
 #[test]

@@ -9,7 +9,7 @@ mod resources;
 mod settings;
 mod view;
 
-pub use driver::{ReplicaDriver, ReplicaEffect, RouteQuery, Routes};
+pub use driver::{ReplicaDriver, ReplicaEffect, Routes};
 pub use imports::{ImportDriver, import_journals};
 pub use message::{AskReplica, ImportCounts, LeaveProgress, REPLICA_ROUTES, ReplicaMessage};
 pub use resources::{JournalState, Resources, disk_capacity};

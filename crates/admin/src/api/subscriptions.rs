@@ -307,9 +307,12 @@ pub async fn list_routes(
     // The routes of members that are down are hidden, so the answer reports these members as missing.
     let status = node.cluster_status().await;
     silent::record_missing_nodes(status.stopped_nodes);
-    if topic.is_none() && wanted_node.is_none() && namespace.is_platform() && node.route_table_len() > SORTED_MAX {
-        let (routes, count) = node.route_table_part(page.range(), &status.running_nodes).await;
-        let items = routes.into_iter().map(|(filter, node)| Route { topic: shown(&filter).to_owned(), node }).collect();
+    // The table does not know the last nodes of absent clients, so it is the whole answer only if one node runs.
+    let wants_all = topic.is_none() && wanted_node.is_none() && namespace.is_platform();
+    if wants_all && status.running_nodes.len() == 1 && node.route_table_len() > SORTED_MAX {
+        let (filters, count) = node.route_table_part(page.range()).await;
+        let items =
+            filters.iter().map(|it| Route { topic: shown(it).to_owned(), node: node.name().to_owned() }).collect();
         return Ok(Listing { items, count });
     }
     let all = node.routes().await;

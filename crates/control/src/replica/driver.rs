@@ -25,14 +25,6 @@ use crate::{Reply, ShardNotification};
 /// Iterator over routes: each is a topic filter with the name of a node.
 pub type Routes = Box<dyn Iterator<Item = (Arc<str>, Arc<str>)> + Send>;
 
-/// A query for routes of replicated sessions.
-pub enum RouteQuery {
-    /// See [`Replicas::routes`]. It reads all sessions.
-    Matching(FilterTest),
-    /// One route for each of these filters, in their order.
-    OneEach(Vec<Arc<str>>),
-}
-
 /// Owns the replicas of a node. It creates them from the recovered journals once the node id is known.
 pub struct ReplicaDriver {
     pub settings: ReplicaSettings,
@@ -119,21 +111,13 @@ impl ReplicaDriver {
     }
 
     /// Returns routes with node names. A node that is unknown or not running is replaced by this node.
-    pub fn routes(&self, query: RouteQuery) -> Option<Routes> {
+    pub fn routes(&self, wanted: FilterTest) -> Option<Routes> {
         let (replicas, view) = self.running.as_ref()?;
         let running = view.others.iter().filter(|other| other.standing == MemberState::Running);
-        let names = Vec::from_iter(running.map(|other| (Some(other.key), Arc::<str>::from(&*other.name))));
+        let names = Vec::from_iter(running.map(|other| (other.key, Arc::<str>::from(&*other.name))));
         let own = Arc::<str>::from(&*view.name);
         let name = move |node| names.iter().find(|(key, _)| *key == node).map_or(&own, |(_, name)| name).clone();
-        Some(match query {
-            RouteQuery::Matching(wanted) => {
-                Box::new(replicas.routes(wanted).map(move |(filter, node)| (filter, name(Some(node)))))
-            }
-            RouteQuery::OneEach(filters) => {
-                let routes = filters.iter().map(|filter| (filter.clone(), name(replicas.node_with_filter(filter))));
-                Box::new(Vec::from_iter(routes).into_iter())
-            }
-        })
+        Some(Box::new(replicas.routes(wanted).map(move |(filter, node)| (filter, name(node)))))
     }
 
     pub fn set_zones(&mut self, zones: &Zones) {

@@ -13,7 +13,7 @@ use broker::streams::readers::{Batch, Demand};
 use broker::{ClientInfo, ReviewResult, StoredSession, Ticket, Zone};
 use cluster::{Incarnation, NodeId};
 use config::Rate;
-use control::replica::{ReplicaMessage, RouteQuery, Routes};
+use control::replica::{ReplicaMessage, Routes};
 pub use control::{ShardInput, ShardNotification, home_shard_index};
 use mqtt::{Message, Reason};
 use net::listen::ListenSocket;
@@ -264,7 +264,7 @@ pub enum ShardCommand {
     /// Tells for each message whether its topic has subscribers.
     HaveSubscribers(Vec<Message>, Reply<Vec<bool>>),
     /// Returns the routes that only the replicated sessions have. Must be sent to shard 0.
-    ReplicatedRoutes(RouteQuery, Reply<Option<Routes>>),
+    ReplicatedRoutes(broker::replica::FilterTest, Reply<Option<Routes>>),
     /// The metrics of the shard.
     Metrics(Reply<Box<ShardMetrics>>),
     /// Closes the listening sockets of a listener. Its clients stay connected.

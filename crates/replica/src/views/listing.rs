@@ -290,14 +290,6 @@ impl Replicas {
         Vec::from_iter(self.all_participants().map(|it| it.routes(wanted.clone()))).into_iter().flatten()
     }
 
-    /// The last node of one session that has this filter, in the replicas of this node.
-    pub fn node_with_filter(&self, filter: &str) -> Option<NodeKey> {
-        self.all_participants().map(Replica::sessions).find_map(|Sessions { filters, table, .. }| {
-            let plain = filters.plain.find(filter).and_then(|id| filters.plain.members(id).first().copied());
-            Some(table[plain.or_else(|| Some(filters.groups.get(filter)?.nth(0)))?.session()].node)
-        })
-    }
-
     /// The keys of the shared groups that have members in the replicas of this node. A key may occur several times.
     pub fn shared_groups(&self) -> Vec<Arc<str>> {
         self.all_participants().flat_map(|participant| participant.sessions().filters.groups.keys().cloned()).collect()

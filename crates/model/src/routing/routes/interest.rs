@@ -310,10 +310,9 @@ impl Interest {
         all.filter(|(_, share)| !share.is_absent)
     }
 
-    /// Returns a part of the list of routes for operators, and the length of that list. A route is a filter or the key of a shared
-    /// group, with a peer, with shard 0 for this node, or with [`Destination::LOG`] if no node has the route.
-    pub fn list(&self, part: Range<usize>) -> (Vec<(Arc<str>, Destination)>, usize) {
-        let (mut found, mut count, mut routes) = (Vec::new(), 0, Vec::new());
+    /// Returns a part of the filters and keys of shared groups that have a destination, and their number.
+    pub fn list(&self, part: Range<usize>) -> (Vec<Arc<str>>, usize) {
+        let (mut found, mut count, mut groups) = (Vec::new(), 0, Vec::new());
         for (_, filter, entries) in self.table.iter() {
             if matches!(entries, [InterestEntry::Destination { destination, .. }] if !self.is_masked(*destination))
                 && !part.contains(&count)
@@ -322,17 +321,13 @@ impl Interest {
                 continue;
             }
             let shares = entries.iter().flat_map(|entry| self.entry_destinations(*entry)).filter(|it| !it.is_absent);
-            routes.extend(shares.map(|share| match share.destination {
-                log if log.is_log() => (share.group, Destination::LOG),
-                peer if peer.is_peer() => (share.group, peer),
-                _ => (share.group, Destination::shard(0)),
-            }));
-            routes.sort_unstable();
-            routes.dedup_by(|later, earlier| later == earlier || (later.0 == earlier.0 && later.1.is_log()));
-            for (group, destination) in routes.drain(..) {
+            groups.extend(shares.map(|share| share.group));
+            groups.sort_unstable();
+            groups.dedup();
+            for group in groups.drain(..) {
                 if part.contains(&count) {
                     let key = group.map(|group| shared_key(self.group_name(group), filter).into());
-                    found.push((key.unwrap_or_else(|| filter.into()), destination));
+                    found.push(key.unwrap_or_else(|| filter.into()));
                 }
                 count += 1;
             }
@@ -532,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn the_list_has_a_route_once_for_each_node_and_the_raft_log_only_for_others() {
+    fn the_list_has_each_filter_and_group_with_a_destination_once() {
         let (own, peer, down, log) =
             (Destination::shard(0), Destination::peer(0), Destination::peer(1), Destination::LOG);
         let (mut interest, acknowledged) = (Interest::new(1), Destination::log_acknowledged(SessionGroup::UNDIVIDED));
@@ -541,10 +536,9 @@ mod tests {
         let shared = [members(log, "$share/g/a", 1), members(peer, "$queue/d", 2), members(log, "$queue/d", 1)];
         let last = [add(Destination::shard(1), "e"), Change::Mask { destination: down }];
         plain.map(|(at, filter)| add(at, filter)).iter().chain(&shared).chain(&last).for_each(|it| interest.apply(it));
-        let all = [("a", own), ("a", peer), ("$share/g/a", log), ("c", log), ("$queue/d", peer), ("e", own)];
-        let all = all.map(|(filter, at)| (Arc::<str>::from(filter), at));
-        for part in [0..6, 1..3, 3..4, 5..6, 6..6] {
-            assert_eq!(interest.list(part.clone()), (all[part].to_vec(), 6));
+        let all = ["a", "$share/g/a", "c", "$queue/d", "e"].map(Arc::<str>::from);
+        for part in [0..5, 1..3, 2..3, 4..5, 5..5] {
+            assert_eq!(interest.list(part.clone()), (all[part].to_vec(), 5));
         }
     }
 

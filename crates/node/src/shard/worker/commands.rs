@@ -33,8 +33,8 @@ impl Worker {
                 drops.merge(&std::mem::take(&mut fx.drops));
                 send_reply(reply, drops);
             }
-            ShardCommand::ReplicatedRoutes(query, reply) => {
-                send_reply(reply, self.host.as_ref().and_then(|host| host.driver.routes(query)))
+            ShardCommand::ReplicatedRoutes(wanted, reply) => {
+                send_reply(reply, self.host.as_ref().and_then(|host| host.driver.routes(wanted)))
             }
             ShardCommand::Subscribe { id, filters, routed } => {
                 let ticket = shard.subscribe_feature(id, &filters, fx);
