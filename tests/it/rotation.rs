@@ -98,6 +98,14 @@ fn a_signing_request_gets_a_certificate_for_its_key_and_nothing_else() {
     assert_eq!(show("-subject -nameopt RFC2253").trim(), "subject=CN=pump-8");
     assert!(show("-ext basicConstraints").contains("CA:FALSE"));
     openssl(&node.root, "verify -CAfile plant/client-ca.pem -purpose sslclient plant/clients/pump-8.pem");
+
+    let has = |file: &str| node.root.join("plant/clients").join(file).exists();
+    issue("pump-9").ok();
+    openssl(&node.root, "req -new -key plant/clients/pump-9.key -subj /CN=pump-9 -out same.csr");
+    issue("--csr same.csr --renew").ok();
+    assert_eq!([has("pump-9.key"), has("pump-9.key.old1")], [true, false]);
+    issue("pump-9 --csr own.csr --renew").ok();
+    assert_eq!([has("pump-9.key"), has("pump-9.key.old1")], [false, true]);
 }
 
 #[test]

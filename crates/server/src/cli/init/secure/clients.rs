@@ -82,10 +82,15 @@ pub(in crate::cli) fn issue(words: &[String]) -> Result<String, String> {
             (authority.issue_for_client(name, &key, days), NewFile::private(&file_of(name, "key"), pem))
         };
         let chain = chain.map_err(failure)?;
-        source.replace_with_backup(dir)?;
-        NewFile::public(&file_of(name, "pem"), as_pem(&chain)).replace_with_backup(dir)?;
+        source.add_or_replace(dir)?;
+        NewFile::public(&file_of(name, "pem"), as_pem(&chain)).add_or_replace(dir)?;
+        let [certfile, keyfile] = ["pem", "key"].map(|ending| dir.join(file_of(name, ending)));
+        if request.is_some() && keyfile.exists() && Identity::read(&certfile, &keyfile).is_err() {
+            std::fs::rename(&keyfile, files::backup_path(dir, &file_of(name, "key"))).map_err(write_error(&keyfile))?;
+        }
     }
     let (issued, kept, folder) = (wanted.len(), names.len() - wanted.len(), dir.join(FOLDER));
+    files::sync_disk_of(&folder)?;
     let mut lines = vec![match (&request, &wanted[..]) {
         (Some(_), [name]) => format!("Issued {} for the name {name}.", dir.join(file_of(name, "pem")).display()),
         (Some(_), _) => return Err(refused("That name has a valid certificate. --renew replaces it".into())),

@@ -3,7 +3,7 @@
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::files::{read_error, write_error};
 
@@ -37,11 +37,23 @@ impl NewFile {
     pub fn replace_with_backup(&self, dir: &Path) -> Result<(), String> {
         let path = dir.join(&self.path);
         if path.exists() && !self.is_at(&path) {
-            let mut names = (1..u32::MAX).map(|number| dir.join(format!("{}.old{number}", self.path)));
-            let backup = names.find(|name| !exists(name)).expect("no directory has that many files");
+            let backup = backup_path(dir, &self.path);
             fs::copy(&path, &backup).map_err(write_error(&backup))?;
         }
         self.write(dir)
+    }
+
+    /// The same, but a new file is not synced before [`sync_disk_of`]. The syncs would take ten times as long as a certificate.
+    pub fn add_or_replace(&self, dir: &Path) -> Result<(), String> {
+        let path = dir.join(&self.path);
+        if exists(&path) {
+            return self.replace_with_backup(dir);
+        }
+        self.create(&path).and_then(|mut file| file.write_all(&self.bytes)).map_err(write_error(&path))
+    }
+
+    fn create(&self, path: &Path) -> io::Result<File> {
+        OpenOptions::new().write(true).create_new(true).mode(self.mode).open(path)
     }
 
     fn is_at(&self, path: &Path) -> bool {
@@ -56,7 +68,7 @@ impl NewFile {
         if exists(&staging) {
             fs::remove_file(&staging)?;
         }
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(self.mode).open(&staging)?;
+        let mut file = self.create(&staging)?;
         // Root may renew the files of a node that runs as another user.
         if let Ok(old) = fs::metadata(path) {
             fchown(&file, Some(old.uid()), Some(old.gid()))?;
@@ -65,6 +77,16 @@ impl NewFile {
         file.write_all(&self.bytes)?;
         platform::atomic_file::rename(&staging, path)
     }
+}
+
+pub(super) fn sync_disk_of(dir: &Path) -> Result<(), String> {
+    File::open(dir).and_then(|dir| Ok(rustix::fs::syncfs(dir)?)).map_err(write_error(dir))
+}
+
+/// Returns `NAME.old1`, or the path with the next free number.
+pub(super) fn backup_path(dir: &Path, name: &str) -> PathBuf {
+    let mut paths = (1..u32::MAX).map(|number| dir.join(format!("{name}.old{number}")));
+    paths.find(|path| !exists(path)).expect("no directory has that many files")
 }
 
 /// Returns whether the name is taken, also by a link that leads nowhere.
