@@ -94,6 +94,8 @@ fn applications_log_in_and_get_the_answers_of_4_4() {
     let short = ban("");
     assert_eq!(short["until"].as_u64(), short["at"].as_u64().map(|at| at + 300), "{short}");
     assert_eq!((ban(r#", "until": null"#)["until"].clone(), &short["by"]), (Value::Null, &json!("user")));
+    let revoked = sent("POST /api/v4/banned", &json!({"as": "certificate", "who": "ab".repeat(32)}).to_string()).json();
+    assert_eq!((&revoked["code"], &revoked["data"]["until"]), (&json!(0), &Value::Null), "{revoked}");
     let mut subscriber = node.client("c1");
     subscriber.subscribe("from/#", 1);
     let body = r#"{"topic": "from/api", "payload": "hi", "qos": 1, "clientid": "script"}"#;

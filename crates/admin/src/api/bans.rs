@@ -69,8 +69,8 @@ async fn ban(admin: &Admin, request: Request) -> Result<Answer> {
     let mut ban: Banned = request::parse_item(fields.into())?;
     let by = ban.by.get_or_insert_with(|| "user".to_owned()).clone();
     let mut named = NamedBan::new(&request.namespace, kind, &ban.who, by, ban.reason.clone());
-    // On the HTTP ports a ban without `until` lasts five minutes, as in EMQ X 4.4.
-    if request.needs_emqx4_format() && !names_end {
+    // On the HTTP ports a ban without `until` lasts five minutes, as in EMQ X 4.4. A revoked key must not return by itself.
+    if request.needs_emqx4_format() && !names_end && kind != Kind::Certificate {
         ban.until = Some(named.ban.at + 300);
     }
     // Other ways in read such a number as milliseconds, and so do the tables. A time that would then be past stays as it is.
