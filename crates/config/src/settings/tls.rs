@@ -46,7 +46,7 @@ settings! {
         /// Versions of TLS, separated by commas: tlsv1.3, tlsv1.2, tlsv1.1, tlsv1. Without this line: the first two. If the list
         /// has a gap, the versions below it are off.
         versions: Vec<String> = list, ["listener.{ssl,wss}.$name.tls_versions": Text];
-        /// Cipher suites by their OpenSSL names, separated by commas. Unsupported ones (`DHE-…`, `ECDH-…`, CCM, RC4) are skipped
+        /// Cipher suites by their OpenSSL names, separated by commas. Unsupported ones (`DHE-…`, `ECDH-…`, RC4) are skipped
         /// and logged. If none is left, the node does not start.
         ciphers: Vec<String> = list, [
             "listener.ssl.$name.ciphers": Text;

@@ -265,8 +265,8 @@ export const descriptions = {
     "MQTT TLS 监听器的地址：端口、地址加端口，或 Unix 套接字的绝对路径。",
   "Versions of TLS, separated by commas: tlsv1.3, tlsv1.2, tlsv1.1, tlsv1. Without this line: the first two. If the list has a gap, the versions below it are off.":
     "TLS 版本，以逗号分隔：tlsv1.3、tlsv1.2、tlsv1.1、tlsv1。未设置时为前两个。列表不连续时，缺口以下的版本不启用。",
-  "Cipher suites by their OpenSSL names, separated by commas. Unsupported ones (`DHE-…`, `ECDH-…`, CCM, RC4) are skipped and logged. If none is left, the node does not start.":
-    "密码套件的 OpenSSL 名称，以逗号分隔。不支持的（`DHE-…`、`ECDH-…`、CCM、RC4）被跳过并记入日志。若无一可用，节点不会启动。",
+  "Cipher suites by their OpenSSL names, separated by commas. Unsupported ones (`DHE-…`, `ECDH-…`, RC4) are skipped and logged. If none is left, the node does not start.":
+    "密码套件的 OpenSSL 名称，以逗号分隔。不支持的（`DHE-…`、`ECDH-…`、RC4）被跳过并记入日志。若无一可用，节点不会启动。",
   "Cipher suites for pre-shared keys (`psk.file.path`), such as `PSK-AES128-CBC-SHA,PSK-AES256-CBC-SHA`. They limit the listener to TLS 1.2 and older. Without `ciphers` it accepts only clients with such a key.":
     "预共享密钥（`psk.file.path`）的密码套件，如 `PSK-AES128-CBC-SHA,PSK-AES256-CBC-SHA`。监听器因此限于 TLS 1.2 及以下。未设 `ciphers` 时只接受持有此类密钥的客户端。",
   "Maximum time for the TLS handshake.": "TLS 握手时限。",
