@@ -14,8 +14,8 @@ pub fn record_missing_nodes(nodes: impl IntoIterator<Item = String>) {
 }
 
 /// Runs the handler of a request with a new, empty list of missing members.
-pub async fn with_node_tracking<T>(handler: impl Future<Output = T>) -> T {
-    SILENT.scope(RefCell::default(), handler).await
+pub fn with_node_tracking<T>(handler: impl Future<Output = T>) -> impl Future<Output = T> {
+    SILENT.scope(RefCell::default(), handler)
 }
 
 /// Returns the sorted names of the members that were recorded as missing in the current request.

@@ -67,9 +67,12 @@ pub(crate) async fn audited<F: Future<Output = Response>>(
     http: HttpRequest,
     answer: impl FnOnce(HttpRequest) -> F,
 ) -> Response {
-    let (method, path) = (http.method().clone(), http.uri().path().to_owned());
+    let (method, uri) = (http.method().clone(), http.uri().clone());
     let response = answer(http).await;
-    if is_audited(&method, &path) { write_audit_entry(admin, author, &method, &path, response).await } else { response }
+    match is_audited(&method, uri.path()) {
+        true => Box::pin(write_audit_entry(admin, author, &method, uri.path(), response)).await,
+        false => response,
+    }
 }
 
 /// Writes a request and its result to the audit log. Returns the answer unchanged.

@@ -72,9 +72,9 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
         return Answer::list(&page.select_from(never_seen(admin, &request).await.into_iter()), page);
     }
     let is_wanted = |message: &mqtt::Message| {
-        let (left_at, ends_at) = (DeviceRecord::left_at(message), || DeviceRecord::of(message)?.cert_ends_at);
-        online.is_none_or(|online| left_at.is_none() == online)
-            && offline.is_none_or(|age| left_at.is_some_and(|since| since.saturating_add(age) <= now))
+        let (left_at, ends_at) = (|| DeviceRecord::left_at(message), || DeviceRecord::of(message)?.cert_ends_at);
+        online.is_none_or(|online| left_at().is_none() == online)
+            && offline.is_none_or(|age| left_at().is_some_and(|since| since.saturating_add(age) <= now))
             && cert_ends.is_none_or(|age| ends_at().is_some_and(|end| end <= now.saturating_add(age)))
             && message.view().publisher.is_empty()
     };

@@ -1,12 +1,15 @@
 //! Commands about streams and declared queues.
 
 use std::io::Write;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread;
 use std::time::Instant;
 
 use platform::format::{local_time, read_time};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use super::api_client::{ApiClient, percent_encode};
 use super::call::CommandCall;
 use super::command::{Command, command};
 use super::failure::{Failure, Outcome};
@@ -81,6 +84,8 @@ pub(super) const COMMANDS: &[Command] = &[
 
 const PAGE_MESSAGES: u64 = 5_000;
 
+type RawPage = HistoryPage<Box<RawValue>>;
+
 /// The command reads a time itself, as it prints times in the zone of this machine.
 fn time(text: &str) -> Result<Value, String> {
     let time = read_time(text)?;
@@ -103,35 +108,61 @@ fn read(call: &mut CommandCall<'_>) -> Outcome {
     call.print(&json!({"messages": count}), format!("Saved {count} messages to {}\n", escape_control_characters(&name)))
 }
 
-/// Writes the messages up to the end that the stream has now, and returns their number.
+/// Writes the messages up to the end that the stream has now, and returns their number. Meanwhile another thread gets the next page.
 fn read_pages(call: &mut CommandCall<'_>, limit: u64, mut file: Option<&mut dyn Write>) -> Result<u64, Failure> {
+    let ends = ["from", "until"].map(|name| call.take(name).map(|it| format!("&{name}={}", percent_encode(&it))));
+    call.take("limit");
+    let (path, ends) = (call.request()?.0, String::from_iter(ends.into_iter().flatten()));
+    let (sender, pages) = sync_channel(0);
+    let CommandCall { api, out, err, json, .. } = call;
     let (mut count, mut report_at, mut has_gap) = (0, Instant::now() + PROGRESS_EVERY, false);
-    while count < limit {
-        call.given["limit"] = PAGE_MESSAGES.min(limit - count).into();
-        let page: HistoryPage<Box<RawValue>> = call.send()?;
-        let mut text = String::new();
-        for stored in &page.messages {
-            match file.is_some() || call.json {
-                true => text += stored.get(),
-                false => text += &message_line(&serde_json::from_str(stored.get()).map_err(Failure::invalid_answer)?),
+    thread::scope(|threads| {
+        threads.spawn(|| get_pages(api, &path, ends, limit, sender));
+        pages.into_iter().try_for_each(|page| -> Outcome {
+            let (page, mut text) = (page?, String::new());
+            for stored in page.messages.iter().map(|it| it.get()) {
+                match &mut file {
+                    Some(file) => file.write_all(stored.as_bytes()).and_then(|()| file.write_all(b"\n"))?,
+                    None if *json => text.extend([stored, "\n"]),
+                    None => {
+                        text += &message_line(&serde_json::from_str(stored).map_err(Failure::invalid_answer)?);
+                        text.push('\n');
+                    }
+                }
             }
-            text.push('\n');
-        }
-        (count, has_gap) = (count + page.messages.len() as u64, has_gap || page.has_gap);
-        match &mut file {
-            Some(file) => file.write_all(text.as_bytes())?,
-            None => call.out.write_all(text.as_bytes())?,
-        }
-        if !page.hasnext {
-            break;
-        } else if file.is_some() && Instant::now() >= report_at {
-            report_at = Instant::now() + PROGRESS_EVERY;
-            let _ = writeln!(call.err, "saving: {count} messages, up to {}", local_time(page.next / 1_000));
-        }
-        (call.given["from"], call.given["until"]) = (page.next.into(), page.until.into());
-    }
-    call.api.warnings.extend(has_gap.then(|| "some messages are damaged on all disks, and are missing".to_owned()));
+            out.write_all(text.as_bytes())?;
+            (count, has_gap) = (count + page.messages.len() as u64, has_gap || page.has_gap);
+            if page.hasnext && file.is_some() && Instant::now() >= report_at {
+                report_at = Instant::now() + PROGRESS_EVERY;
+                let _ = writeln!(err, "saving: {count} messages, up to {}", local_time(page.next / 1_000));
+            }
+            Ok(())
+        })
+    })?;
+    api.warnings.extend(has_gap.then(|| "some messages are damaged on all disks, and are missing".to_owned()));
     Ok(count)
+}
+
+/// `ends` has the parameters `from` and `until` of the first page.
+fn get_pages(
+    api: &mut ApiClient,
+    path: &str,
+    mut ends: String,
+    mut left: u64,
+    to: SyncSender<Result<RawPage, Failure>>,
+) {
+    while left > 0 {
+        let page = api.get::<RawPage>(&format!("{path}&limit={}{ends}", PAGE_MESSAGES.min(left)));
+        (left, ends) = match &page {
+            Ok(page) if page.hasnext => {
+                (left.saturating_sub(page.messages.len() as u64), format!("&from={}&until={}", page.next, page.until))
+            }
+            _ => (0, ends),
+        };
+        if to.send(page).is_err() {
+            return;
+        }
+    }
 }
 
 fn message_line(StoredMessage { ts, message }: &StoredMessage) -> String {

@@ -37,6 +37,7 @@ fn replay(call: &mut CommandCall<'_>) -> Outcome {
     if ["stream", "from", "until"].iter().any(|name| call.value(name).is_some()) {
         call.send::<ReplayJson>()?;
     }
+    let began = Instant::now();
     let state = loop {
         let state: ReplayJson = call.api.send(Method::GET, &path, None)?;
         let Progress { messages, next, has_ended, .. } = state.progress;
@@ -46,7 +47,7 @@ fn replay(call: &mut CommandCall<'_>) -> Outcome {
             report_at = Instant::now() + PROGRESS_EVERY;
             let _ = writeln!(call.err, "replaying: {messages} messages, up to {}", local_time(next / 1_000));
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(began.elapsed().clamp(POLL / 20, POLL));
     };
     let Progress { messages, failed, next, has_gap, error, .. } = &state.progress;
     if let Some(why) = error {

@@ -196,10 +196,10 @@ fn verify_password(hash: &str, password: &str) -> bool {
     is_right && known.is_some()
 }
 
-/// Middleware that admits a request if its credentials are valid and its account has the required role. It audits changes.
+/// Admits a request if its credentials are valid and its account has the required role. It audits changes.
 pub(super) async fn authorize_request(
-    State(authenticator): State<Arc<Authenticator>>,
-    Extension(peer): Extension<Peer>,
+    authenticator: &Authenticator,
+    peer: Peer,
     mut request: Request,
     next: Next,
 ) -> Response {

@@ -3,7 +3,6 @@
 use axum::extract::Request;
 use axum::http::header::{HeaderName, VARY};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use axum::middleware::Next;
 use axum::response::Response;
 use serde_json::Value;
 
@@ -34,18 +33,24 @@ pub fn prefers(headers: &HeaderMap, wanted: &str) -> bool {
     given.is_some_and(|(_, given)| given.trim().trim_matches('"') == value)
 }
 
-/// Middleware that names the preferences which the endpoints follow.
-pub async fn confirm(request: Request, next: Next) -> Response {
-    let is_v4 = request.uri().path().starts_with("/api/v4");
-    let applied = Vec::from_iter([STRICT, EXTENDED].into_iter().filter(|it| is_v4 && prefers(request.headers(), it)));
-    let mut response = next.run(request).await;
-    if let Some(value) = HeaderValue::from_str(&applied.join(", ")).ok().filter(|it| !it.is_empty()) {
-        response.headers_mut().insert(APPLIED, value);
+/// The preferences of a request that the endpoints follow. `None` outside of `/api/v4`.
+pub struct Applied(Option<Vec<&'static str>>);
+
+impl Applied {
+    pub fn to(request: &Request) -> Applied {
+        let applied = [STRICT, EXTENDED].into_iter().filter(|it| prefers(request.headers(), it));
+        Applied(request.uri().path().starts_with("/api/v4").then(|| applied.collect()))
     }
-    if is_v4 {
+
+    /// Names them in the response.
+    pub fn confirm(self, mut response: Response) -> Response {
+        let Some(applied) = self.0 else { return response };
+        if let Some(value) = HeaderValue::from_str(&applied.join(", ")).ok().filter(|it| !it.is_empty()) {
+            response.headers_mut().insert(APPLIED, value);
+        }
         response.headers_mut().append(VARY, HeaderValue::from_static("Prefer"));
+        response
     }
-    response
 }
 
 /// Returns the strict status of the answer to a POST: a batch fails only if all its items do.

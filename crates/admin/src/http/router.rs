@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use auth::AccountKind;
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, Request as HttpRequest, State};
+use axum::extract::{DefaultBodyLimit, Extension, Request as HttpRequest, State};
 use axum::http::{Method, StatusCode};
-use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, get, on, post};
 use management::audit::change::Details;
@@ -15,6 +15,7 @@ use management::refusal::{Code, Refusal};
 use management::{Admin, concealing};
 
 use super::authentication::{self, Authenticator};
+use super::connections::Peer;
 use super::paths::{is_about_accounts, is_path_available};
 use super::preferences::{self, STRICT, prefers};
 use super::socket::HostUser;
@@ -56,10 +57,20 @@ pub fn for_port(admin: &Arc<Admin>, kind: AccountKind) -> Router {
     router = router
         .fallback(pages::not_found)
         .method_not_allowed_fallback(pages::not_found)
-        .layer(from_fn_with_state(authenticator.clone(), authentication::authorize_request))
-        .layer(from_fn(preferences::confirm))
+        .layer(from_fn_with_state(authenticator.clone(), handle_port_request))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
     if for_users { router.layer(from_fn_with_state(authenticator, serve_port)) } else { router }
+}
+
+/// Middleware of a port, before its endpoints of `/api/v4` and its pages.
+async fn handle_port_request(
+    State(authenticator): State<Arc<Authenticator>>,
+    Extension(peer): Extension<Peer>,
+    request: HttpRequest,
+    next: Next,
+) -> Response {
+    let applied = preferences::Applied::to(&request);
+    applied.confirm(authentication::authorize_request(&authenticator, peer, request, next).await)
 }
 
 /// The HTTP service of the Unix socket.
@@ -67,18 +78,17 @@ pub fn for_socket(admin: &Arc<Admin>) -> Router {
     routes(admin, |_| true)
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)
-        .layer(from_fn_with_state(admin.clone(), serve_socket))
-        .layer(from_fn_with_state(admin.clone(), audit_socket_request))
-        .layer(from_fn(preferences::confirm))
+        .layer(from_fn_with_state(admin.clone(), handle_socket_request))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
 }
 
-/// Middleware that writes change requests on the Unix socket to the audit log.
-async fn audit_socket_request(State(admin): State<Arc<Admin>>, mut request: HttpRequest, next: Next) -> Response {
+/// Middleware of the Unix socket: the caller, the audit log and both APIs. Each further layer would cost a request several allocations.
+async fn handle_socket_request(State(admin): State<Arc<Admin>>, mut request: HttpRequest, next: Next) -> Response {
     let owner = Principal::owner(request.extensions().get::<HostUser>().map(|it| it.0.clone()).unwrap_or_default());
     let author = audit::Author::new(&owner, request.uri(), "socket".to_owned());
     request.extensions_mut().insert(owner);
-    audit::audited(&admin, author, request, |request| next.run(request)).await
+    let applied = preferences::Applied::to(&request);
+    applied.confirm(audit::audited(&admin, author, request, |request| serve_socket(&admin, request, next)).await)
 }
 
 /// Returns a router with the endpoints whose paths `is_here` accepts.
@@ -99,6 +109,7 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
     router.with_state(admin.clone())
 }
 
+/// Each request moves this future several times, so the large ones of rare steps are boxed.
 async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) -> Response {
     let (is_classic, is_strict) = (request::needs_emqx4_format(&http), prefers(http.headers(), STRICT));
     let port = http.extensions().get::<HttpPortMarker>();
@@ -154,7 +165,8 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     let stored = security::stored_change(endpoint, &request).filter(|_| own.is_none());
     let hides_constants = request.caller.role < auth::Role::Administrator && concealing::is_needed_for(endpoint.path);
     let was_open = is_change && security::admits_local_strangers(&admin);
-    let open_acl = if is_change { OpenAcl::before(&admin, endpoint.path, &request.namespace).await } else { None };
+    let open_acl =
+        if is_change { Box::pin(OpenAcl::before(&admin, endpoint.path, &request.namespace)).await } else { None };
     let mut outcome = silent::with_node_tracking(selection::call_handler(endpoint, &admin, request)).await;
     if outcome.as_ref().err().is_none_or(|refusal| is_classic && is_delete && refusal.error == "not_found") {
         outcome = majority::confirm(&admin.node, &endpoint.method, endpoint.path).await.and(outcome);

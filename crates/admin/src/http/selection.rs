@@ -33,9 +33,9 @@ pub(super) async fn call_handler(endpoint: &Endpoint, admin: &Arc<Admin>, mut re
     if endpoint.method == Method::DELETE && !endpoint.path.ends_with("cache") {
         request.check_filters(known)?;
     }
-    let mut selection = ListPostFilter::from_request(endpoint, admin, &mut request).await;
+    let mut selection = Box::pin(ListPostFilter::from_request(endpoint, admin, &mut request)).await;
     let warnings = std::mem::take(&mut selection.warnings);
-    Ok(selection.apply(endpoint, admin, request).await?.with_warnings(&warnings))
+    Ok(Box::pin(selection.apply(endpoint, admin, request)).await?.with_warnings(&warnings))
 }
 
 /// Returns the filter names of an endpoint that reads or deletes a collection. `None` for other endpoints.

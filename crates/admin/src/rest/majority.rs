@@ -16,5 +16,5 @@ pub async fn confirm(node: &Node, method: &Method, route: &str) -> Result<()> {
     if changes_nothing || !ROUTES.iter().any(|part| route.contains(part)) {
         return Ok(());
     }
-    await_earlier_changes(node).await
+    Box::pin(await_earlier_changes(node)).await
 }

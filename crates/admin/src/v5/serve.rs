@@ -51,17 +51,17 @@ pub(crate) async fn serve_port(
         _ => Err(StatusCode::NOT_FOUND),
     };
     with_security_headers(match found {
-        Ok(found) => admit(authenticator, peer, found, http).await,
+        Ok(found) => Box::pin(admit(authenticator, peer, found, http)).await,
         Err(status) => no_route(status),
     })
 }
 
-/// Middleware of the Unix socket, where the commands of version 5 need the routes whatever the settings say.
-pub(crate) async fn serve_socket(State(admin): State<Arc<Admin>>, http: HttpRequest, next: Next) -> Response {
+/// Answers on the Unix socket, where the commands of version 5 need the routes whatever the settings say.
+pub(crate) async fn serve_socket(admin: &Arc<Admin>, http: HttpRequest, next: Next) -> Response {
     let Some(below) = http.uri().path().strip_prefix(PREFIX) else { return next.run(http).await };
     let owner = http.extensions().get().cloned().unwrap_or_else(Principal::nobody);
     match find_route(http.method(), below) {
-        Ok(found) => respond(&admin, found, owner, None, http).await,
+        Ok(found) => Box::pin(respond(admin, found, owner, None, http)).await,
         Err(status) => Error::new(status, "NOT_FOUND", "there is no such path or method").into_response(),
     }
 }
