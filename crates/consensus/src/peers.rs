@@ -38,6 +38,8 @@ struct Peer {
     /// The time at which the last status arrived. Without a status, the time since which the node is known.
     heard_at: u64,
     known_since: u64,
+    /// The time at which the stop that the last status announces was first heard of.
+    stopping_since: Option<u64>,
     /// The time before which all of the peer's proposals are applied, as last reported for the local Raft history
     /// ([`Status::settled`]).
     settled: Option<u64>,
@@ -57,6 +59,7 @@ impl Peers {
                 status,
                 heard_at,
                 known_since,
+                stopping_since: self.stopping_since(node),
                 clock_offset,
                 settled: self.proposals_applied_until(node),
             }
@@ -73,6 +76,7 @@ impl Peers {
         let is_new = self.status(node, now).is_none();
         if let Some(peer) = self.0.iter_mut().find(|peer| peer.node == node) {
             (peer.status, peer.heard_at) = (Some(status), now);
+            peer.stopping_since = peer.stopping_since.or(Some(now)).filter(|_| status.is_stopping);
         }
         is_new
     }
@@ -81,6 +85,10 @@ impl Peers {
         for peer in self.0.iter_mut().filter(|peer| peer.node == node) {
             (peer.settled, peer.clock_offset) = (Some(unix), peer.clock_offset.max(unix.checked_sub(now)));
         }
+    }
+
+    pub fn stopping_since(&self, node: NodeKey) -> Option<u64> {
+        self.get(node)?.stopping_since
     }
 
     pub fn clock_offset(&self, node: NodeKey) -> Option<u64> {

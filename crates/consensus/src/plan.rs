@@ -47,6 +47,9 @@ pub(crate) struct ReplicaSurvey {
     pub joiner: Option<ReplicaId>,
     /// True if a voter's stop was announced long enough ago that other nodes stopping with it have announced theirs too.
     pub are_stops_known: bool,
+    /// The voter that has announced its stop first. It may have got its consent before the others announced theirs, and can
+    /// then exit at any moment. So no quorum may come to depend on it.
+    pub first_to_stop: Option<ReplicaId>,
     /// The voter with the fastest disk, if that of the leader is much slower than those of a quorum.
     pub faster: Option<ReplicaId>,
     /// The replicants that should not vote.
@@ -114,7 +117,8 @@ impl ReplicaSurvey {
             || (has_surplus && !self.is_leader_surplus)
             || (self.are_stops_known && self.would_stop_break_quorum());
         let demoted = self.voters.iter().max_by_key(|(health, id)| {
-            (*health > Health::Behind, is_surplus(id), *health, self.voters_in_same_rack(*id), *id)
+            let is_first = self.first_to_stop == Some(*id);
+            (*health > Health::Behind, is_surplus(id), *health, is_first, self.voters_in_same_rack(*id), *id)
         });
         let demoted = demoted.filter(|_| self.leader == Health::Fit && has_too_many);
         let change = (gone.map(Change::Remove))
@@ -131,21 +135,29 @@ mod tests {
     use super::*;
 
     /// Voters are numbered from 1, learners from 11.
-    fn step(wanted: usize, leader: Health, voters: &[Health], learners: &[Health]) -> String {
+    fn survey(leader: Health, voters: &[Health], learners: &[Health]) -> ReplicaSurvey {
         let numbered = |list: &[Health], first| list.iter().copied().zip((first..).map(ReplicaId)).collect();
         let (voters, learners) = (numbered(voters, 1), numbered(learners, 11));
-        let survey = ReplicaSurvey {
+        ReplicaSurvey {
             leader,
             voters,
             learners,
             joiner: None,
             are_stops_known: true,
+            first_to_stop: None,
             faster: None,
             surplus: Vec::new(),
             is_leader_surplus: false,
             leader_rack: None,
             racks: Vec::new(),
-        };
+        }
+    }
+
+    fn step(wanted: usize, leader: Health, voters: &[Health], learners: &[Health]) -> String {
+        step_of(wanted, &survey(leader, voters, learners))
+    }
+
+    fn step_of(wanted: usize, survey: &ReplicaSurvey) -> String {
         match survey.next_step(wanted) {
             None => "nothing".into(),
             Some(PlanStep::HandOver(id)) => format!("leader {}", id.0),
@@ -180,6 +192,15 @@ mod tests {
         assert_eq!(step(3, Fit, &[Stopping, Stopping], &[]), "learner 2");
         assert_eq!(step(3, Fit, &[Stopping, Stopping], &[Fit]), "voter 11");
         assert_eq!(step(5, Fit, &[Fit, Fit, Stopping, Failing], &[]), "nothing");
+    }
+
+    #[test]
+    fn the_voter_that_has_announced_its_stop_first_loses_its_vote_first() {
+        let step = |voters, first| {
+            step_of(3, &ReplicaSurvey { first_to_stop: Some(ReplicaId(first)), ..survey(Fit, voters, &[]) })
+        };
+        assert_eq!([1, 2].map(|first| step(&[Stopping, Stopping], first)), ["learner 1", "learner 2"]);
+        assert_eq!(step(&[Stopping, Failing], 1), "learner 2");
     }
 
     #[test]

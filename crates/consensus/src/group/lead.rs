@@ -226,6 +226,8 @@ impl<M: Machine, T> Group<M, T> {
         let joiner = heard.find(|replica| replicas.all().all(|id| id != *replica));
         let stops_since = self.leadership.as_ref().and_then(|leadership| leadership.stops_since);
         let are_stops_known = stops_since.is_some_and(|since| now.at >= since + STOPS_MS);
+        let stops = replicas.voters.iter().filter_map(|id| Some((self.peers.stopping_since(id.node())?, *id)));
+        let first_to_stop = stops.min_by_key(|(since, id)| (*since, std::cmp::Reverse(*id))).map(|(_, id)| id);
         let faster = self.detect_slow_disk(now).map(|slow| slow.fastest);
         let racks = replicas.all().filter_map(|id| Some((id, self.rack_of(id.node())?))).collect();
         let surplus = self.surplus_replicants(now);
@@ -237,6 +239,7 @@ impl<M: Machine, T> Group<M, T> {
             learners,
             joiner,
             are_stops_known,
+            first_to_stop,
             faster,
             surplus,
             is_leader_surplus,

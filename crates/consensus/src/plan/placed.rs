@@ -163,6 +163,7 @@ mod tests {
             learners,
             joiner,
             are_stops_known: true,
+            first_to_stop: None,
             faster,
             surplus,
             is_leader_surplus,
