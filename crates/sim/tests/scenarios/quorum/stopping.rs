@@ -28,6 +28,25 @@ fn all_voters_of_five_nodes_stop_at_once() {
 }
 
 #[test]
+fn a_voter_that_has_the_consent_to_leave_loses_its_vote_before_a_later_one() {
+    for (first, second) in [(1, 2), (2, 1)] {
+        let nodes = quorum_with(3, Config::undivided);
+        absent(&nodes[0], "device", "t", 1);
+        // That keeps the first node from using the leader's consent at once.
+        nodes.delay_frames(second, first);
+        nodes[first].begin_leave();
+        nodes.wait(100);
+        nodes[second].begin_leave();
+        let voters = || nodes[0].replica().group.voters;
+        nodes.until("a voter has lost its vote", || voters().len() < 3);
+        assert!(voters().contains(&nodes[second].key()) && !voters().contains(&nodes[first].key()));
+        nodes[first].kill();
+        publish(&nodes[0], 1..=3);
+        gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
+    }
+}
+
+#[test]
 fn after_all_nodes_have_stopped_at_once_any_two_are_a_quorum() {
     let nodes = quorum(3);
     absent(&nodes[0], "device", "t", 1);
