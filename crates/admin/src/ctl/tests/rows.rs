@@ -112,7 +112,7 @@ fn a_value_may_look_like_an_option_or_a_verb() {
     for (line, request) in [
         ("users add joe -secret", r#"POST /api/v4/auth_username {"username":"joe","password":"-secret"}"#),
         ("users add joe -- --platform", r#"POST /api/v4/auth_username {"username":"joe","password":"--platform"}"#),
-        ("streams read s --from -2h --limit 1", "GET /api/v4/streams/s/messages?payload=plain&from=-2h&limit=1"),
+        ("streams read s --from -2h --limit 1", "GET /api/v4/streams/s/messages?payload=plain&limit=1&from=-2h"),
         ("conf set k -1", r#"PUT /api/v4/settings {"set":{"k":"-1"},"dry_run":false}"#),
         ("queues update q --allow-clean=false", r#"PUT /api/v4/queues/q {"allow_clean":false}"#),
         ("rules dead-letters delete", "GET /api/v4/rules/delete/dead_letters?_page=1&_limit=5000"),
