@@ -50,7 +50,11 @@ pub fn decode(bytes: &[u8], comments: Comments) -> Result<String, String> {
 /// # Errors
 /// The same as for [`decode`].
 pub fn decode_keeping_line_ends(bytes: &[u8], comments: Comments) -> Result<String, String> {
-    let (text, _, has_replacements) = UTF_8.decode(bytes);
+    let (mut text, _, has_replacements) = UTF_8.decode(bytes);
+    if matches!(comments, Comments::Pem) {
+        // MySQL ends the certificates and keys that it makes with a zero.
+        text = text.replace("-----\n\0", "-----\n").into();
+    }
     // No text has a zero, but UTF-16 without a mark is full of them.
     if has_replacements || text.contains('\0') {
         let lines = with_line_feeds(text.to_string());
@@ -148,6 +152,16 @@ fn enclosed<'a>(text: &'a str, marks: Marks) -> Option<&'a str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_block_of_pem_may_end_with_a_zero() {
+        let block = "-----BEGIN X-----\nAA==\n-----END X-----\n";
+        let ended = format!("{block}\0").repeat(2);
+        assert_eq!(decode(ended.as_bytes(), Comments::Pem), Ok(block.repeat(2)));
+        assert_eq!(decode(ended.as_bytes(), Comments::Lines), Err(not_text(4)));
+        let wide = Vec::from_iter(block.encode_utf16().flat_map(u16::to_le_bytes));
+        assert_eq!(decode(&wide, Comments::Pem), Err(not_text(1)));
+    }
 
     const TEXT: &str = "## caf\u{e9} \u{1F600}\na.b = \u{e9}\u{fffd}\n";
 
