@@ -34,7 +34,7 @@ impl Node {
         if is_replication_enabled(&self.settings()) {
             sessions = self.without_replicated_state(sessions, logs.has_begun()).await;
         }
-        logs.record_finished(&[]).await;
+        Wait::new().during(count, logs.record_finished(&[])).await;
         self.restore_sessions(sessions).await;
         // A task of its own goes on during a stop, and for the sessions that are too large.
         let (ready, is_ready) = oneshot::channel();
@@ -100,7 +100,7 @@ impl Node {
             for shard in 0..self.shards.len() {
                 let progress = self.committed_progress(shard, &mut wait).await?;
                 if !progress.finished.is_empty() {
-                    logs.record_finished(&progress.finished).await;
+                    wait.during(progress.waiting, logs.record_finished(&progress.finished)).await;
                     wait = Wait::new();
                 }
                 (waiting, too_large) = (waiting + progress.waiting, too_large + progress.too_large);
@@ -145,6 +145,17 @@ struct Wait(Instant);
 impl Wait {
     fn new() -> Wait {
         Wait(Instant::now())
+    }
+
+    /// Waits for a write, which a full disk holds up.
+    async fn during(&mut self, sessions: usize, write: impl Future<Output = ()>) {
+        let mut write = std::pin::pin!(write);
+        loop {
+            tokio::select! {
+                () = &mut write => return,
+                () = self.pause(sessions) => {}
+            }
+        }
     }
 
     async fn pause(&mut self, sessions: usize) {
