@@ -87,7 +87,7 @@ mapfile -t second_tier < <(grep -v '^#\|^$' tests/second-tier.txt)
 # These crates start no node, and none of them depends on a crate that does.
 quick_crates="mqtt cluster consensus model streams replica broker control schemas rules pipeline protocols config sim"
 # The Rust tests do not run if `targets` is empty.
-packages=() targets=() filter=() features=() repeats_scenarios=false scripts_beside_rust=${SCRIPTS:-4}
+packages=() targets=() filter=() features=() repeats_scenarios=false
 what=${1:-all}
 (($#)) && shift
 if [[ $what == all && $* =~ ^(sample|groups|sinks|unsafe)$ ]]; then what=$1; fi
@@ -110,7 +110,6 @@ groups)
 	export SESSION_GROUPS=12
 	# A divided node takes several times the CPU. With more clusters on two cores, a commit takes longer than the clients wait.
 	: "${SCRIPTS:=2}"
-	scripts_beside_rust=0
 	pick stories lab/{chaos,disk-full-start,disk-reserve,stall,static} rust/quorum::
 	;;
 sinks)
@@ -141,8 +140,8 @@ say "running the tests; their logs are in $logs"
 run_lone_scripts
 ((${#targets[@]} == 0)) || start_rust "Rust tests" rust.log "${targets[@]}" "${filter[@]}"
 while rust_runs || scripts_remain; do
-	# Most scripts wait for timers, so two cores can run several.
-	if rust_runs; then advance_queue "$scripts_beside_rust"; else advance_queue "${SCRIPTS:-6}"; fi
+	# Most scripts wait for timers, so two cores can run several. Beside the Rust tests they would starve those.
+	rust_runs || advance_queue "${SCRIPTS:-6}"
 	sleep 0.2
 	collect_rust
 	if $repeats_scenarios && ! rust_runs; then

@@ -34,16 +34,15 @@ run_lone_scripts() {
 # listens SCRIPT : succeeds if the script opens ports of this host. The others make hosts of their own.
 listens() { [[ $1 == tests/clients/* || $1 == tests/install/release.sh ]]; }
 
-# A network namespace keeps such scripts apart from each other and from the Rust tests. From there BROKERS would be out of reach.
+# A network namespace keeps such scripts apart from each other. From there BROKERS would be out of reach.
 own_network=(unshare --net sh -c 'ip link set lo up && exec "$0"')
 [[ -z ${BROKERS:-} ]] && "${own_network[@]}" true 2>/dev/null || own_network=()
 
-# may_start SCRIPT : without namespaces, the scripts that open ports run one at a time, and after the Rust tests.
+# may_start SCRIPT : without namespaces, the scripts that open ports run one at a time.
 may_start() {
 	local other
 	((${#own_network[@]} == 0)) && listens "$1" || return 0
 	for other in "${running[@]}"; do ! listens "$other" || return 1; done
-	! rust_runs
 }
 
 log_of() { local name=${1#tests/}; echo "$logs/${name//\//-}.log"; }
@@ -102,7 +101,7 @@ advance_queue() {
 	scripts_remain || return 0
 	: "${queue_began:=$SECONDS}"
 	start_scripts "$1"
-	scripts_remain || note_stage "scripts${rust_began:+, beside the Rust tests}" "$queue_began"
+	scripts_remain || note_stage scripts "$queue_began"
 }
 
 # end_scripts : ends the running scripts, and waits until they have cleaned up.
