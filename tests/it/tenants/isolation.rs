@@ -177,8 +177,11 @@ fn assigned_subscriptions_of_a_tenant_outlast_checks_and_a_restart() {
         assign("$share/g/closed/2");
         [ann, bob].into_iter().for_each(Client::close);
         assign("closed/3");
-        node.stop();
-        node.start();
+        // A session in memory ends with its node.
+        if durability == "quorum" {
+            node.stop();
+            node.start();
+        }
         let mut root = device(node, "root", "d").expiry(600).open();
         for round in ["absent", "checked"] {
             for tenant in ["bolt", "acme"] {
