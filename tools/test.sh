@@ -138,16 +138,9 @@ fi
 
 say "running the tests; their logs are in $logs"
 run_lone_scripts
-((${#targets[@]} == 0)) || start_rust "Rust tests" rust.log "${targets[@]}" "${filter[@]}"
-while rust_runs || scripts_remain; do
-	# Most scripts wait for timers, so two cores can run several. Beside the Rust tests they would starve those.
-	rust_runs || advance_queue "${SCRIPTS:-6}"
-	sleep 0.2
-	collect_rust
-	if $repeats_scenarios && ! rust_runs; then
-		repeats_scenarios=false
-		SESSION_GROUPS=12 start_rust "scenarios with SESSION_GROUPS=12" rust-divided.log --test scenarios -- quorum::
-	fi
-done
+((${#targets[@]} == 0)) || run_rust "Rust tests" rust.log "${targets[@]}" "${filter[@]}"
+! $repeats_scenarios || SESSION_GROUPS=12 run_rust "scenarios with SESSION_GROUPS=12" rust-divided.log --test scenarios -- quorum::
+# Most scripts wait for timers, so two cores can run several. Beside the Rust tests they would starve those.
+run_scripts scripts "${SCRIPTS:-6}"
 [[ $(untracked) == "$before" ]] || record FAIL "" "untracked files" "$(diff <(echo "$before") <(untracked) || true)"
 finish

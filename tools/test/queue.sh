@@ -1,6 +1,6 @@
 # The queue of the scripts of tools/test.sh. The longest ones start first, so that none runs alone at the end.
 
-queue=() queue_began=''
+queue=()
 declare -A running=() started=() # scripts and their start times, by process id
 
 # is_test FILE : the second line of a test describes it. Scripts that are only sourced or called have no such line.
@@ -21,13 +21,10 @@ runs_alone() { grep -qE '^SESSION_GROUPS=12( |$)|^# Alone: ' "$1"; }
 
 # run_lone_scripts : takes those scripts out of the queue, and runs them one at a time.
 run_lone_scripts() {
-	local script all=("${queue[@]}") others=() began=$SECONDS
+	local script all=("${queue[@]}") others=()
 	queue=()
 	for script in "${all[@]}"; do if runs_alone "$script"; then queue+=("$script"); else others+=("$script"); fi; done
-	if ((${#queue[@]})); then
-		while scripts_remain; do start_scripts 1; sleep 0.2; done
-		note_stage "scripts that run alone" "$began"
-	fi
+	run_scripts "scripts that run alone" 1
 	queue=("${others[@]}")
 }
 
@@ -96,12 +93,12 @@ start_scripts() {
 	done
 }
 
-# advance_queue N : does the same, and records the time when the last script has ended.
-advance_queue() {
+# run_scripts STAGE N : empties the queue with N scripts at a time, and records the time that this has taken.
+run_scripts() {
+	local began=$SECONDS
 	scripts_remain || return 0
-	: "${queue_began:=$SECONDS}"
-	start_scripts "$1"
-	scripts_remain || note_stage scripts "$queue_began"
+	while scripts_remain; do start_scripts "$2"; sleep 0.2; done
+	note_stage "$1" "$began"
 }
 
 # end_scripts : ends the running scripts, and waits until they have cleaned up.

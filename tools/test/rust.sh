@@ -57,6 +57,12 @@ start_rust() {
 
 rust_runs() { [[ -n $rust_pid ]]; }
 
+# run_rust NAME LOG ARGUMENT... : runs the tests to their end, and records the results.
+run_rust() {
+	start_rust "$@"
+	while rust_runs; do sleep 0.2; collect_rust; done
+}
+
 # collect_rust : records the results if the tests have ended.
 collect_rust() {
 	local rc=0 log=$rust_log results
