@@ -13,6 +13,7 @@ use broker::{Event, EventKind};
 use rules::EventType;
 
 pub use columns::{EventColumns, is_sys, proto_ver, publisher_id, strip_share_prefix, tenant_of};
+pub(crate) use columns::{event_order_key, format_ip, published_event};
 pub use publishers::PublisherInfo;
 pub use state::{EventState, message_drop_reason};
 

@@ -165,15 +165,8 @@ impl ExHook {
     /// The status of each hook server, or `None` if the plugin is off.
     pub fn status(&self) -> Option<Vec<HookServerStatus>> {
         let state = self.state.lock();
-        Some(
-            state
-                .setup
-                .as_ref()?
-                .servers
-                .iter()
-                .map(|server| status(server, state.members.get(&server.name)))
-                .collect(),
-        )
+        let servers = &state.setup.as_ref()?.servers;
+        Some(servers.iter().map(|server| status(server, state.members.get(&server.name))).collect())
     }
 
     /// The number of calls per server and hook, by metric name.

@@ -203,13 +203,9 @@ impl Params {
             let takes_empty =
                 matches!(field.kind, FieldKind::Text | FieldKind::LongText | FieldKind::Password | FieldKind::File);
             let given = self.0.get(field.name).filter(|value| !value.is_null() && (takes_empty || *value != ""));
-            let value = match given {
-                Some(value) => Some(field.check(value)?),
+            match given {
+                Some(value) => self.0.insert(field.name.into(), field.check(value)?),
                 None if field.is_required => return Err(format!("{} is missing", field.name)),
-                None => None,
-            };
-            match value {
-                Some(value) => self.0.insert(field.name.into(), value),
                 None => self.0.shift_remove(field.name),
             };
         }

@@ -19,16 +19,13 @@ use super::sink::{ProbeResult, Sink};
 /// Timeout of a sink probe, which could otherwise wait forever for a free connection.
 const PROBE_LIMIT: Duration = Duration::from_secs(15);
 
+#[derive(Default)]
 pub(super) struct SendAttempts {
     running: FuturesUnordered<BoxFuture<'static, (Batch, Vec<Outcome>)>>,
     cancel: watch::Sender<()>,
 }
 
 impl SendAttempts {
-    pub fn new() -> SendAttempts {
-        SendAttempts { running: FuturesUnordered::new(), cancel: watch::Sender::new(()) }
-    }
-
     pub fn start(&mut self, sink: &Arc<dyn Sink>, batch: Batch) {
         self.running.push(run_send_attempt(sink.clone(), batch, self.cancel.subscribe()).boxed());
     }

@@ -106,7 +106,7 @@ impl Driver {
             letter_fault: None,
             started: Instant::now(),
             effects: Effects::default(),
-            attempts: SendAttempts::new(),
+            attempts: SendAttempts::default(),
             holds: DelayedAcks::default(),
             next_number: 0,
             disk: None,

@@ -49,7 +49,7 @@ impl Queue {
             (state.phase <= Phase::Closing).then(|| {
                 (state.phase, state.generation) = (Phase::Open, state.generation + 1);
                 state.is_doomed = false;
-                shared.replace_setup(state, setup.clone());
+                state.replaced = Some(std::mem::replace(&mut *shared.setup.lock(), setup.clone()));
                 let is_replicated = setup.options.storage == Storage::Replicated;
                 let gate = setup.options.gate.clone().inspect(|gate| gate.add_queue(shared));
                 let stamp_of = gate.as_ref().map(|_| stamp_of as StampReader);
@@ -158,13 +158,8 @@ impl Queue {
         if self.does_disk_refuse(key) {
             return Some(DropReason::BufferFull);
         }
-        of(self.replicated_buffer()?, Some(key)).or(self
-            .0
-            .shared
-            .replicated
-            .refused
-            .contains(key)
-            .then_some(DropReason::BufferFull))
+        let refused = &self.0.shared.replicated.refused;
+        of(self.replicated_buffer()?, Some(key)).or(refused.contains(key).then_some(DropReason::BufferFull))
     }
 
     /// Counts a record in which invalid UTF-8 was replaced by U+FFFD. Warnings become rarer as the count grows.
@@ -514,10 +509,6 @@ impl SharedQueue {
 
     pub fn setup(&self) -> Arc<QueueSetup> {
         self.setup.lock().clone()
-    }
-
-    fn replace_setup(&self, state: &mut QueueState, setup: Arc<QueueSetup>) {
-        state.replaced = Some(std::mem::replace(&mut *self.setup.lock(), setup));
     }
 
     pub fn is_open(&self) -> bool {

@@ -158,12 +158,6 @@ impl RunningAction {
     }
 }
 
-/// All actions, each followed by its fallbacks.
-pub(super) fn actions_and_fallbacks(actions: &[RunningAction]) -> impl Iterator<Item = &RunningAction> {
-    let mut stack: Vec<_> = actions.iter().rev().collect();
-    std::iter::from_fn(move || stack.pop().inspect(|action| stack.extend(action.fallbacks.iter().rev())))
-}
-
 /// Runs the actions of a rule for each result, and returns the first error.
 pub(super) fn run_actions<'a>(
     actions: &[RunningAction],

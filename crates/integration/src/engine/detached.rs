@@ -13,7 +13,7 @@ use rules::{Column, EventType, Input, Value, source_name};
 
 use super::failed_sql::StoredColumns;
 use super::host::{EventHost, RuleStores};
-use super::output::ActionOutput;
+use super::output::{ActionOutput, append_and_confirm};
 use super::rule::{RunningRule, Trigger};
 use super::rule_set::RuleSet;
 use crate::component::ResultOrigin;
@@ -110,12 +110,7 @@ impl SourceRules for DetachedRunner {
                 if records.has_overflowed() {
                     return Err("the records of its rules exceed 32 MB".into());
                 }
-                let is_safe = records.is_empty()
-                    || match self.publisher.append_records(records).await {
-                        Ok(receipt) => receipt.confirmed().await,
-                        Err(_) => false,
-                    };
-                if is_safe {
+                if append_and_confirm(&self.publisher, records).await {
                     output.flush_to_disks().await;
                     return Ok(std::iter::from_fn(|| output.next_message()).collect());
                 }

@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::action::{RunningAction, run_actions};
 use super::host::{EventHost, RuleStores};
-use super::output::ActionOutput;
+use super::output::{ActionOutput, append_and_confirm};
 use super::rule_set::{events_matching_topics, message_filters};
 use super::run::ActionInput;
 use crate::definition::OnActionFailed;
@@ -132,10 +132,7 @@ impl RerunSink {
 /// Submits the messages and records of the actions, and waits until they are confirmed, as for a PUBACK. Records for the
 /// Raft log go first, because only those can be refused.
 pub(super) async fn submit_and_confirm(publisher: &Publisher, mut output: ActionOutput) -> Option<()> {
-    let records = std::mem::take(&mut output.replicated);
-    if !records.is_empty() {
-        publisher.append_records(records).await.ok()?.confirmed().await.then_some(())?;
-    }
+    append_and_confirm(publisher, std::mem::take(&mut output.replicated)).await.then_some(())?;
     output.flush();
     let messages: Vec<_> = std::iter::from_fn(|| output.next_message()).collect();
     if messages.is_empty() {

@@ -155,6 +155,15 @@ impl ActionOutput {
     }
 }
 
+/// Appends records to the Raft log, if there are any. Returns false unless it has confirmed them.
+pub(super) async fn append_and_confirm(publisher: &Publisher, records: Records) -> bool {
+    if records.is_empty() {
+        return true;
+    }
+    let Ok(receipt) = publisher.append_records(records).await else { return false };
+    receipt.confirmed().await
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -103,7 +103,7 @@ impl Previewer<'_> {
                     sender.render(run, RecordId::next(run.now), &mut data)?;
                     let shown = sender.sink(sink.clone()).describe(&data);
                     let text = |name: &str| shown[name].as_str().unwrap_or_default();
-                    Some(Sent::new(text("target"), text("payload"), sender.details(&data)))
+                    Some(Sent::new(text("target"), text("payload"), sender.encoder.record_details(&data)))
                 }
                 (CompiledAction::Republish(republish), _) => {
                     let message = republish.build_message(&action.name, run, &mut data)?;

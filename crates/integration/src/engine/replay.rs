@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::Event;
 use broker::replica::RecordTrigger;
 use mqtt::{Message, QoS, topic};
 use platform::Clock;
@@ -12,11 +11,11 @@ use tokio::time::sleep;
 
 use super::Engine;
 use super::host::{EventHost, RuleStores};
-use super::output::ActionOutput;
+use super::output::{ActionOutput, append_and_confirm};
 use super::rule::Trigger;
 use super::rule_set::message_filters;
 use crate::component::ResultOrigin;
-use crate::events::{EventColumns, EventState, publisher_id};
+use crate::events::{EventColumns, EventState, published_event, publisher_id};
 use crate::origin::Origin;
 use crate::record_id::RecordId;
 use crate::source::publish_until_confirmed;
@@ -66,8 +65,7 @@ impl Replayer {
             if !filters.iter().any(|filter| topic::matches(filter, message.topic)) {
                 continue;
             }
-            let event =
-                Event::Published { client: None, message, is_retained: false, is_dup: false, is_lowered: false };
+            let event = published_event(None, message);
             let at_site = Origin::of(message, &settings.broker.sites);
             let columns = EventColumns::new(&event, EventType::MessagePublish, message.created, &self.state);
             let columns = columns.with_origin(at_site.as_ref());
@@ -94,12 +92,7 @@ impl Replayer {
         if records.has_overflowed() {
             return Err("the records of some messages exceed 32 MB".into());
         }
-        while !records.is_empty() {
-            if let Ok(receipt) = publisher.append_records(records.clone()).await
-                && receipt.confirmed().await
-            {
-                break;
-            }
+        while !append_and_confirm(publisher, records.clone()).await {
             sleep(PAUSE).await;
         }
         output.flush_to_disks().await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use mqtt::Epoch;
 use rules::{Dialect, Input, Statement};
 
-use super::action::{CompiledAction, RunningAction, actions_and_fallbacks, run_actions, run_deferred_fallbacks};
+use super::action::{CompiledAction, RunningAction, run_actions, run_deferred_fallbacks};
 use super::counters::{Counters, RunOutcome};
 use super::failed_sql::{RerunSink, SQL_BUFFER, failed_event_record};
 use super::host::{EventHost, RuleStores};
@@ -110,8 +110,10 @@ impl RunningRule {
         }
     }
 
+    /// All actions, each followed by its fallbacks.
     pub fn all_actions(&self) -> impl Iterator<Item = &RunningAction> {
-        actions_and_fallbacks(&self.actions)
+        let mut stack: Vec<_> = self.actions.iter().rev().collect();
+        std::iter::from_fn(move || stack.pop().inspect(|action| stack.extend(action.fallbacks.iter().rev())))
     }
 
     pub fn all_counters(&self) -> impl Iterator<Item = &Arc<Counters>> {
@@ -148,11 +150,7 @@ impl RunningRule {
         };
         let failed_sql = self.failed_sql.as_ref().map(|queue| queue.metrics()).unwrap_or_default();
         RuleStatus {
-            metrics: RuleMetrics {
-                dead_letters: failed_sql.dead_letters,
-                dropped: failed_sql.dropped,
-                ..RuleMetrics::new(&self.counters)
-            },
+            metrics: RuleMetrics::new(&self.counters, &failed_sql),
             actions: self.all_actions().map(metrics).collect(),
         }
     }

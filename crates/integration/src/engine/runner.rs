@@ -80,14 +80,7 @@ impl Observer for RuleRunner {
         while reason.is_none()
             && let Some(next) = chain.next_message()
         {
-            let event = Event::Published {
-                client: None,
-                message: &next.view(),
-                is_retained: false,
-                is_dup: false,
-                is_lowered: false,
-            };
-            reason = self.dry_run_for_backpressure(&event, now, of, &mut chain);
+            reason = self.dry_run_for_backpressure(&events::published_event(None, &next.view()), now, of, &mut chain);
             follow_ups.push(next);
         }
         reason.map_or(Ok(follow_ups), Err)

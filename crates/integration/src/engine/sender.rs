@@ -16,7 +16,7 @@ use crate::sinks::data::{FOREIGN, Format, PartReader, PartWriter};
 const RECORD_ID: &str = "record_id";
 
 pub(super) struct RecordRenderer {
-    encoder: Box<dyn Encoder>,
+    pub encoder: Box<dyn Encoder>,
     order_key: Option<Template>,
     /// Whether a template of the action uses `${record_id}`.
     names_record_id: bool,
@@ -37,11 +37,6 @@ impl RecordRenderer {
     /// Returns the sink for the records of this action, which wraps the sink of the resource.
     pub fn sink(self: &Arc<RecordRenderer>, resource: Arc<dyn Sink>) -> Arc<dyn Sink> {
         Arc::new(LateRenderingSink { sender: self.clone(), sink: self.encoder.sink(resource) })
-    }
-
-    /// Describes further parts of a record for a rule test. See [`Encoder::record_details`].
-    pub fn details(&self, data: &[u8]) -> serde_json::Value {
-        self.encoder.record_details(data)
     }
 
     /// Writes the data of a record to `out`, and returns the order key of the record.

@@ -80,7 +80,7 @@ pub struct ResourceStatus {
 }
 
 impl RuleMetrics {
-    pub(super) fn new(counters: &Counters) -> RuleMetrics {
+    pub(super) fn new(counters: &Counters, failed_sql: &QueueMetrics) -> RuleMetrics {
         let [passed, exception, no_result, _] = counters.sums();
         let [speed, speed_max, speed_last5m] = counters.rate().rounded();
         RuleMetrics {
@@ -89,8 +89,8 @@ impl RuleMetrics {
             failed: exception + no_result,
             exception,
             no_result,
-            dead_letters: 0,
-            dropped: 0,
+            dead_letters: failed_sql.dead_letters,
+            dropped: failed_sql.dropped,
             speed,
             speed_max,
             speed_last5m,

@@ -273,6 +273,17 @@ pub fn tenant_of<'a>(event: &Event<'a>) -> Option<&'a str> {
     of_topic.or_else(|| mqtt::tenant::of(client.filter(|_| !is_unproved(event))?.client_id))
 }
 
+/// The order key of an event: that of its client, or else of the publisher of its message.
+pub(crate) fn event_order_key(event: &Event<'_>) -> u64 {
+    let (client, message) = event.client_and_message();
+    let id = client.map(|client| client.client_id.as_bytes()).or(message.map(|message| message.publisher_id()));
+    pipeline::order_key(id.unwrap_or_default())
+}
+
+pub(crate) fn published_event<'a>(client: Option<Profile<'a>>, message: &'a MessageRef<'a>) -> Event<'a> {
+    Event::Published { client, message, is_retained: false, is_dup: false, is_lowered: false }
+}
+
 fn is_unproved(event: &Event<'_>) -> bool {
     matches!(event, Event::Connecting { .. })
         || matches!(event, Event::Authenticated { reason, .. } | Event::Connack { reason, .. } if reason.is_error())
@@ -286,7 +297,7 @@ fn number_value<'a>(value: impl Into<u64>) -> Value<'a> {
     value.into().into()
 }
 
-fn format_ip(ip: IpAddr) -> String {
+pub(crate) fn format_ip(ip: IpAddr) -> String {
     ip.to_canonical().to_string()
 }
 

@@ -26,11 +26,7 @@ pub struct EventState {
 
 impl EventState {
     pub fn new(node: &str) -> EventState {
-        EventState {
-            node: node.into(),
-            publishers: Arc::new(PublisherCache::new()),
-            published: RefCell::new((Epoch(0), HashMap::new())),
-        }
+        EventState { node: node.into(), publishers: Arc::new(PublisherCache::new()), published: RefCell::default() }
     }
 
     /// The node name, in the form `Name@Host`.

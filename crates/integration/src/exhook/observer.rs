@@ -10,8 +10,8 @@ use super::chain::HookChain;
 use super::hooks::Hook;
 use super::requests::event_message_proto;
 use super::server::encode_notification_record;
-use crate::delivery::{Record, order_key};
-use crate::events::EventState;
+use crate::delivery::Record;
+use crate::events::{EventState, event_order_key, published_event};
 
 #[derive(Clone)]
 pub(super) struct HookObserver {
@@ -21,14 +21,12 @@ pub(super) struct HookObserver {
 
 impl HookObserver {
     fn notify(&self, hook: Hook, event: &Event<'_>, now: Epoch) {
-        let (client, message) = event.client_and_message();
-        let topic = message.map_or("", |message| message.topic);
+        let topic = event.client_and_message().1.map_or("", |message| message.topic);
         let mut receivers = self.chain.members.iter().filter(|member| member.has_hook_for(hook, topic)).peekable();
         if receivers.peek().is_some()
             && let Some(request) = self.chain.requests.encode_notification(event, &self.state, now)
         {
-            let client_id = client.map(|it| it.client_id.as_bytes()).or(message.map(|it| it.publisher_id()));
-            let (key, data) = (order_key(client_id.unwrap_or_default()), encode_notification_record(hook, request));
+            let (key, data) = (event_order_key(event), encode_notification_record(hook, request));
             receivers.for_each(|member| member.notifications.push(Record::new(key, now, &data)));
         }
     }
@@ -69,8 +67,4 @@ impl Observer for HookObserver {
     fn review_skipped(&mut self, client: Option<Profile<'_>>, message: &MessageRef<'_>, now: Epoch) {
         self.notify(Hook::Publish, &published_event(client, message), now);
     }
-}
-
-fn published_event<'a>(client: Option<Profile<'a>>, message: &'a MessageRef<'a>) -> Event<'a> {
-    Event::Published { client, message, is_retained: false, is_dup: false, is_lowered: false }
 }

@@ -1,6 +1,5 @@
 //! Encodes events, authentication requests and ACL checks as requests of the gRPC service.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use auth::{HookRequest, Permission};
@@ -11,7 +10,7 @@ use platform::{Clock, format};
 use prost::encoding;
 
 use super::messages::{BrokerInfo, ClientInfo, ConnInfo, Message, Property, RequestMeta, SubOpts, TopicFilter};
-use crate::events::{EventState, message_drop_reason, properties, publisher_id, strip_share_prefix};
+use crate::events::{EventState, format_ip, message_drop_reason, properties, publisher_id, strip_share_prefix};
 
 /// Encodes the gRPC requests of this node to hook servers. It holds the metadata that each request carries.
 pub(super) struct RequestEncoder(RequestMeta);
@@ -76,48 +75,43 @@ impl RequestEncoder {
     pub fn encode_notification(&self, event: &Event<'_>, state: &EventState, now: Epoch) -> Option<Vec<u8>> {
         let about = |client| RequestBuilder::starting_with(&self.client_info(client));
         let filter = |name, qos| TopicFilter { name: strip_share_prefix(name).into(), qos };
-        Some(
-            self.finish(match *event {
-                Event::Connecting { request } => {
-                    RequestBuilder::starting_with(&self.conn_info(request)).list(properties_proto(request.properties))
-                }
-                Event::Connack { request, reason } => RequestBuilder::starting_with(&self.conn_info(request))
-                    .text(reason.name())
-                    .list(properties_proto(Properties::NONE)),
-                Event::Session { client, change: SessionChange::Terminated(reason) } => about(client).text(reason),
-                Event::Connected { client, .. } | Event::Session { client, .. } => about(client),
-                Event::Disconnected { client, cause, packet } => {
-                    about(client).text(cause.name_with_reason_code(packet))
-                }
-                Event::Subscribing { client, filters, properties } => about(client)
-                    .list(properties_proto(properties))
-                    .list(filters.iter().map(|it| filter(it.filter, it.options.qos as u32))),
-                Event::Unsubscribing { client, filters, properties } => {
-                    about(client).list(properties_proto(properties)).list(filters.iter().map(|it| filter(it, 0)))
-                }
-                Event::Subscribed { client, filter, options, request } => {
-                    about(client).text(strip_share_prefix(filter)).message(&SubOpts {
-                        qos: options.qos.into(),
-                        share: broker::routing::routes::split_shared_filter(filter)
-                            .map(|(group, _)| group.into())
-                            .unwrap_or_default(),
-                        rh: request.retain_handling as u32,
-                        rap: options.retain_as_published.into(),
-                        nl: options.no_local.into(),
-                    })
-                }
-                Event::Unsubscribed { client, filter, .. } => about(client).text(strip_share_prefix(filter)),
-                Event::Published { .. } => RequestBuilder::starting_with(&event_message_proto(event, state, now)?),
-                Event::Delivered { client, sent, .. } | Event::Acknowledged { client, sent, .. } => {
-                    about(client).message(&Message { qos: sent.qos.into(), ..event_message_proto(event, state, now)? })
-                }
-                Event::Dropped { reason, .. } => {
-                    RequestBuilder::starting_with(&event_message_proto(event, state, now)?)
-                        .text(message_drop_reason(reason)?)
-                }
-                _ => return None,
-            }),
-        )
+        let fields = match *event {
+            Event::Connecting { request } => {
+                RequestBuilder::starting_with(&self.conn_info(request)).list(properties_proto(request.properties))
+            }
+            Event::Connack { request, reason } => RequestBuilder::starting_with(&self.conn_info(request))
+                .text(reason.name())
+                .list(properties_proto(Properties::NONE)),
+            Event::Session { client, change: SessionChange::Terminated(reason) } => about(client).text(reason),
+            Event::Connected { client, .. } | Event::Session { client, .. } => about(client),
+            Event::Disconnected { client, cause, packet } => about(client).text(cause.name_with_reason_code(packet)),
+            Event::Subscribing { client, filters, properties } => about(client)
+                .list(properties_proto(properties))
+                .list(filters.iter().map(|it| filter(it.filter, it.options.qos as u32))),
+            Event::Unsubscribing { client, filters, properties } => {
+                about(client).list(properties_proto(properties)).list(filters.iter().map(|it| filter(it, 0)))
+            }
+            Event::Subscribed { client, filter, options, request } => {
+                about(client).text(strip_share_prefix(filter)).message(&SubOpts {
+                    qos: options.qos.into(),
+                    share: broker::routing::routes::split_shared_filter(filter)
+                        .map(|(group, _)| group.into())
+                        .unwrap_or_default(),
+                    rh: request.retain_handling as u32,
+                    rap: options.retain_as_published.into(),
+                    nl: options.no_local.into(),
+                })
+            }
+            Event::Unsubscribed { client, filter, .. } => about(client).text(strip_share_prefix(filter)),
+            Event::Published { .. } => RequestBuilder::starting_with(&event_message_proto(event, state, now)?),
+            Event::Delivered { client, sent, .. } | Event::Acknowledged { client, sent, .. } => {
+                about(client).message(&Message { qos: sent.qos.into(), ..event_message_proto(event, state, now)? })
+            }
+            Event::Dropped { reason, .. } => RequestBuilder::starting_with(&event_message_proto(event, state, now)?)
+                .text(message_drop_reason(reason)?),
+            _ => return None,
+        };
+        Some(self.finish(fields))
     }
 
     fn conn_info(&self, request: &ConnectRequest<'_>) -> ConnInfo {
@@ -191,10 +185,6 @@ fn properties_proto(all: Properties<'_>) -> impl Iterator<Item = Property> {
         }
         Property { name: name.into(), value: String::from_utf8_lossy(&text).into() }
     })
-}
-
-fn format_ip(address: IpAddr) -> String {
-    address.to_canonical().to_string()
 }
 
 /// Builds a protobuf request field by field. All 21 requests number their fields from 1 without gaps, so they need no

@@ -8,7 +8,7 @@ use mqtt::{Epoch, MessageRef, Property};
 use rules::Value;
 
 use super::hooks::{HOOKS, Hooks};
-use crate::events::{EventState, properties, proto_ver, publisher_id, strip_share_prefix, tenant_of};
+use crate::events::{EventState, format_ip, properties, proto_ver, publisher_id, strip_share_prefix, tenant_of};
 use crate::record_id::RecordId;
 
 type Fields<'a> = Vec<(&'a str, Value<'a>)>;
@@ -151,7 +151,7 @@ fn connection_fields<'a>(event: &Event<'a>, now: Epoch) -> Option<Fields<'a>> {
 
 fn connect_fields(client: ClientIdentity<'_>, keepalive: u16, protocol: Protocol) -> Fields<'_> {
     vec![
-        ("ipaddress", client.peer.ip().to_canonical().to_string().into()),
+        ("ipaddress", format_ip(client.peer.ip()).into()),
         ("keepalive", u64::from(keepalive).into()),
         ("proto_ver", proto_ver(protocol)),
     ]

@@ -10,8 +10,8 @@ use node::{AckHold, Observer};
 
 use super::body::{BodyBuilder, WITHHELD};
 use super::hooks::HOOKS;
-use crate::delivery::{Queue, Record, order_key};
-use crate::events::EventState;
+use crate::delivery::{Queue, Record};
+use crate::events::{EventState, event_order_key};
 use crate::not_utf8;
 
 /// Above this many bytes a batch is queued before the shard's loop iteration ends, so that the buffer limit applies.
@@ -126,12 +126,6 @@ impl Drop for WebHookObserver {
     fn drop(&mut self) {
         self.end_turn();
     }
-}
-
-fn event_order_key(event: &Event<'_>) -> u64 {
-    let (client, message) = event.client_and_message();
-    let id = client.map(|client| client.client_id.as_bytes()).or(message.map(|message| message.publisher_id()));
-    order_key(id.unwrap_or_default())
 }
 
 fn has_delivery_hooks(bodies: &BodyBuilder) -> bool {

@@ -43,7 +43,7 @@ impl ConsumerTask {
             shared,
             log,
             started: Instant::now(),
-            attempts: SendAttempts::new(),
+            attempts: SendAttempts::default(),
             queries: FuturesUnordered::new(),
             check: None,
             alarms,

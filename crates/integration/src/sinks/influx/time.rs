@@ -70,11 +70,7 @@ impl TimestampConverter {
 fn unique_now_ns() -> i64 {
     let clock = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos() as i64;
     let next = |last: i64| if (0..STEP_BACK_MAX).contains(&(last - clock)) { last + 1 } else { clock };
-    let mut last = LAST.load(Relaxed);
-    while let Err(newer) = LAST.compare_exchange_weak(last, next(last), Relaxed, Relaxed) {
-        last = newer;
-    }
-    next(last)
+    next(LAST.update(Relaxed, Relaxed, next))
 }
 
 /// Converts an integer, a numeric text or a float without a fraction to an integer.

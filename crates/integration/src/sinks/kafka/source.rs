@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connectors::kafka::{Cluster, Consumer, ConsumerGroupOptions, Event, HealthCheck, IncomingMessage};
-use mqtt::{Message, MessageRef, Properties, QoS};
+use mqtt::{Message, QoS};
 use parking_lot::Mutex;
 use rules::{Escape, Template, Value};
 
@@ -18,6 +18,7 @@ use crate::component::ResourceType;
 use crate::delivery::{BoxFuture, Sink};
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, VERIFY};
 use crate::form::{Field, FieldKind, Params, STRICT_SOURCE};
+use crate::message_fields::plain_message;
 use crate::sinks::servers::{PASSWORD, SSL};
 use crate::source::{self, Source, SourceChannel};
 
@@ -185,17 +186,8 @@ impl TopicMapping {
         let topic_bytes = scratch.len();
         self.payload.render(columns, scratch)?;
         let (topic, payload) = scratch.split_at(topic_bytes);
-        let message = MessageRef {
-            topic: str::from_utf8(topic).map_err(|_| "the topic is not UTF-8")?,
-            payload,
-            properties: Properties::NONE,
-            qos: self.qos,
-            retain: false,
-            created: platform::Clock::epoch(),
-            expiry: None,
-            publisher: self.publisher.as_bytes(),
-        };
-        Ok(message.to_message())
+        let topic = str::from_utf8(topic).map_err(|_| "the topic is not UTF-8")?;
+        Ok(plain_message(&self.publisher, topic, self.qos, payload, platform::Clock::epoch()).to_message())
     }
 }
 
