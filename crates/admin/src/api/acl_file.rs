@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use management::Admin;
+use management::refusal::run_blocking;
 use node::Node;
 use node::acl_file::{self, AclFileError};
 use schemars::JsonSchema;
@@ -53,8 +54,7 @@ async fn edit(admin: &Admin, request: Request) -> Result<Answer> {
         admin.node.store_acl_file(Some(text)).await.map_err(refusal)?;
         return show(admin, request).await;
     }
-    let checked =
-        platform::task::spawn_blocking(move || acl_file::check(&text)).await.map_err(|_| Refusal::stopping())?;
+    let checked = run_blocking(move || acl_file::check(&text)).await?;
     let mut file = checked.map_err(|faults| refusal(AclFileError::Invalid(faults)))?;
     file.warnings.truncate(LINES_MAX);
     Answer::data(&AclFile { text: file.text, warnings: file.warnings, ..describe(&admin.node) })

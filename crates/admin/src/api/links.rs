@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use management::Admin;
 use node::Node;
 use node::status::{ClusterEvent, Link, LinkWord};
@@ -42,22 +43,13 @@ async fn events(admin: &Admin, _: Request) -> Result<Answer> {
 
 async fn local_links(node: &Node) -> Vec<Link> {
     let mut links = node.links().await;
-    // All nodes are asked at the same time.
-    let round_trips: Vec<_> = links.iter().map(|link| spawn_round_trip_probe(node, link)).collect();
-    for (link, round_trip) in links.iter_mut().zip(round_trips) {
-        if let Some(measuring) = round_trip {
-            link.round_trip_ms = measuring.await.ok().flatten();
-        }
-    }
+    let connected = links.iter_mut().filter(|link| link.state == LinkWord::Connected);
+    join_all(connected.map(|link| measure_round_trip(node, link))).await;
     links
 }
 
-/// Spawns a task that measures the round-trip time to a connected node, in milliseconds.
-fn spawn_round_trip_probe(node: &Node, link: &Link) -> Option<tokio::task::JoinHandle<Option<f64>>> {
+async fn measure_round_trip(node: &Node, link: &mut Link) {
     let began = Instant::now();
-    let answer = (link.state == LinkWord::Connected).then(|| query::send(node, &link.node, ECHO_LIMIT, &Echo))?;
-    Some(platform::task::spawn(async move {
-        let is_answered = matches!(answer.await, Some(Ok(_)));
-        is_answered.then(|| (began.elapsed().as_secs_f64() * 100_000.0).round() / 100.0)
-    }))
+    let is_answered = matches!(query::send(node, &link.node, ECHO_LIMIT, &Echo).await, Some(Ok(_)));
+    link.round_trip_ms = is_answered.then(|| (began.elapsed().as_secs_f64() * 100_000.0).round() / 100.0);
 }

@@ -30,8 +30,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "FollowMessages" Start(wanted: Wanted) -> bool = |admin| set_local_trace(admin, Some(wanted)).await.is_ok();
-    "EndFollowing" End -> bool = |admin| set_local_trace(admin, None).await.is_ok();
+    "FollowMessages" Start(wanted: Wanted) -> bool = |admin| start_local_trace(admin, wanted).await;
+    "EndFollowing" End -> bool = |admin| { stop_local_trace(admin).await; true };
     "FollowedMessages" ListMessages -> TracedMessages = |admin| local_messages(admin).await;
     "FollowedRecords1" ListRecords(wanted: BTreeSet<u64>) -> Vec<(u64, TracedStep)> = |admin| local_records(admin, &wanted);
     /// The wall clock in milliseconds.
@@ -166,36 +166,35 @@ async fn end(admin: &Admin, _: Request) -> Result<Answer> {
     Answer::ok()
 }
 
-/// Starts the message trace on this node, or stops it with `None`. The traced messages can still be read after a stop.
-async fn set_local_trace(admin: &Admin, wanted: Option<Wanted>) -> Result<()> {
+/// Returns false if the trace cannot start on this node.
+async fn start_local_trace(admin: &Admin, wanted: Wanted) -> bool {
     let mut traces = admin.traces.lock().await;
-    admin.integration.delivery.trace().switch(wanted.is_some());
-    match wanted {
-        None => {
-            let Some(last) = &mut traces.messages else { return Ok(()) };
-            last.until = last.until.min(Clock::epoch().0);
-            last.tracer = None;
-        }
-        Some(wanted) => {
-            let until = Clock::epoch().0 + Duration::from_secs(wanted.seconds).as_millis() as u64;
-            let scope = match (&wanted.topic, &wanted.clientid) {
-                (Some(topic), _) => broker::SelectorScope::Topics(vec![topic.clone()]),
-                (None, client) => broker::SelectorScope::Client(client.clone().unwrap_or_default()),
-            };
-            let (tracer, trace) =
-                MessageTracer::start(scope, until).map_err(|error| Refusal::failed(error.to_string()))?;
-            traces.messages =
-                Some(LastMessageTrace { wanted, until, tracer: Some(admin.node.add_observer(tracer)), trace });
-        }
+    admin.integration.delivery.trace().switch(true);
+    let until = Clock::epoch().0 + Duration::from_secs(wanted.seconds).as_millis() as u64;
+    let scope = match (&wanted.topic, &wanted.clientid) {
+        (Some(topic), _) => broker::SelectorScope::Topics(vec![topic.clone()]),
+        (None, client) => broker::SelectorScope::Client(client.clone().unwrap_or_default()),
+    };
+    let Ok((tracer, trace)) = MessageTracer::start(scope, until) else { return false };
+    traces.messages = Some(LastMessageTrace { wanted, until, tracer: Some(admin.node.add_observer(tracer)), trace });
+    true
+}
+
+/// The traced messages can still be read afterwards.
+async fn stop_local_trace(admin: &Admin) {
+    let mut traces = admin.traces.lock().await;
+    admin.integration.delivery.trace().switch(false);
+    if let Some(last) = &mut traces.messages {
+        last.until = last.until.min(Clock::epoch().0);
+        last.tracer = None;
     }
-    Ok(())
 }
 
 /// Stops the message trace if its time has expired.
 pub(super) async fn stop_if_expired(admin: &Admin) {
     let is_over = |last: &LastMessageTrace| last.tracer.is_some() && last.until <= Clock::epoch().0;
     if admin.traces.lock().await.messages.as_ref().is_some_and(is_over) {
-        let _ = set_local_trace(admin, None).await;
+        stop_local_trace(admin).await;
     }
 }
 

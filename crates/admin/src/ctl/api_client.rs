@@ -161,12 +161,12 @@ impl ApiClient {
 
     /// Sends a GET request whose answer is not wrapped in `code` and `data`.
     pub fn get_without_envelope<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Failure> {
-        decode(&self.send_with_retry(&Method::GET, path, None)?)
+        decode(&self.exchange(&Method::GET, path, JSON, "")?.1)
     }
 
     /// Sends a GET request, and returns the answer as plain text.
     pub fn get_text(&mut self, path: &str) -> Result<String, Failure> {
-        Ok(String::from_utf8_lossy(&self.send_with_retry(&Method::GET, path, None)?).into_owned())
+        Ok(String::from_utf8_lossy(&self.exchange(&Method::GET, path, JSON, "")?.1).into_owned())
     }
 
     /// Sends a request to a path below `/api/v5/`, and returns the answer. An empty answer is `null`.
@@ -201,7 +201,7 @@ impl ApiClient {
         path: &str,
         body: Option<Value>,
     ) -> Result<Envelope<T>, Failure> {
-        let answer = self.send_with_retry(method, path, body)?;
+        let (_, answer) = self.exchange(method, path, JSON, &body.map(|json| json.to_string()).unwrap_or_default())?;
         if method != Method::GET {
             self.warnings
                 .extend(serde_json::from_slice(&answer).into_iter().flat_map(|it: AnswerWarnings| it.warnings));
@@ -210,11 +210,6 @@ impl ApiClient {
         self.warnings.extend(envelope.warnings.iter().filter(|_| method == Method::GET).cloned());
         self.silent.extend(envelope.meta.silent.iter().cloned());
         Ok(envelope)
-    }
-
-    fn send_with_retry(&mut self, method: &Method, path: &str, body: Option<Value>) -> Result<Bytes, Failure> {
-        let body = body.map(|json| json.to_string()).unwrap_or_default();
-        Ok(self.exchange(method, path, JSON, &body)?.1)
     }
 
     /// Gets an answer of any length. `take` gets the expected number of items, and each chunk.

@@ -67,13 +67,12 @@ fn status(call: &mut CommandCall<'_>) -> Outcome {
 
 /// The largest and oldest queues of a divided cluster. Each node knows those of its own replicas.
 fn queues_of_all(nodes: &[NodeDurable]) -> ReplicaStatus {
-    let replicas = || nodes.iter().filter_map(|node| node.sessions.replica.as_ref());
-    let mut largest_queues: Vec<_> = replicas().flat_map(|it| it.largest_queues.iter().cloned()).collect();
+    let mut largest_queues: Vec<_> = replicas(nodes).flat_map(|it| it.largest_queues.iter().cloned()).collect();
     largest_queues.sort_by(|a, b| (&a.name, b.bytes).cmp(&(&b.name, a.bytes)));
     largest_queues.dedup_by(|a, b| a.name == b.name);
     largest_queues.sort_by_key(|queue| Reverse(queue.bytes));
     largest_queues.truncate(QUEUES_MAX);
-    let oldest_queue = replicas().filter_map(|it| it.oldest_queue.clone()).max_by_key(|queue| queue.age_ms);
+    let oldest_queue = replicas(nodes).filter_map(|it| it.oldest_queue.clone()).max_by_key(|queue| queue.age_ms);
     ReplicaStatus { largest_queues, oldest_queue, ..ReplicaStatus::default() }
 }
 
@@ -136,8 +135,7 @@ pub(super) fn force_leave_loss_warning(call: &mut CommandCall<'_>) -> Option<Str
         none if none.is_empty() => "had no quorum, and go on now".to_owned(),
         others => format!("have no quorum. They go on when each of these nodes is back or removed: {others}"),
     };
-    let views = || nodes.iter().filter_map(|node| node.sessions.replica.as_ref()).flat_map(|it| &it.groups);
-    let is_held = |group| views().any(|view| view.group == group && view.is_local());
+    let is_held = |group| replicas(&nodes).flat_map(|it| &it.groups).any(|view| view.group == group && view.is_local());
     let vacant: Vec<_> = lacking.into_iter().filter(|it| !is_held(it.group)).collect();
     let vacant = match groups::numbers(&vacant) {
         none if none.is_empty() => none,
@@ -150,9 +148,12 @@ pub(super) fn force_leave_loss_warning(call: &mut CommandCall<'_>) -> Option<Str
     ))
 }
 
+fn replicas(nodes: &[NodeDurable]) -> impl Iterator<Item = &ReplicaStatus> {
+    nodes.iter().filter_map(|node| node.sessions.replica.as_ref())
+}
+
 fn most_current_replica(nodes: &[NodeDurable]) -> Option<&ReplicaStatus> {
-    let replicas = nodes.iter().filter_map(|node| node.sessions.replica.as_ref());
-    replicas.max_by_key(|one| (one.has_quorum, one.generation, one.applied))
+    replicas(nodes).max_by_key(|one| (one.has_quorum, one.generation, one.applied))
 }
 
 fn node_line(NodeDurable { node, sessions: stored }: &NodeDurable) -> String {
@@ -182,11 +183,7 @@ fn quorum_summary(replica: &ReplicaStatus) -> String {
     let ReplicaStatus { generation, term, .. } = replica;
     let (voters, unheard) = (replica.voters.join(", "), replica.unheard.join(", "));
     let waits = if unheard.is_empty() { String::new() } else { format!("; waiting for {unheard}") };
-    let contents = format!(
-        "{} with {}",
-        count_with_noun(replica.sessions, "replicated session"),
-        count_with_noun(replica.queued, "message")
-    );
+    let contents = contents_text(replica.sessions, replica.queued);
     match &replica.leader {
         _ if *generation == 0 => format!("No sessions are replicated yet{waits}\n"),
         Some(leader) if replica.has_quorum => {
@@ -197,6 +194,10 @@ fn quorum_summary(replica: &ReplicaStatus) -> String {
             format!("{contents}\nNO QUORUM: they are refused, and so are messages for them{waits}\nVoters: {voters}\n")
         }
     }
+}
+
+fn contents_text(sessions: u64, messages: u64) -> String {
+    format!("{} with {}", count_with_noun(sessions, "replicated session"), count_with_noun(messages, "message"))
 }
 
 fn replica_text(replica: &ReplicaStatus) -> String {

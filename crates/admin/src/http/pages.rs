@@ -1,6 +1,6 @@
 //! The pages of the dashboard.
 
-use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use axum::http::header::{self, HeaderMap};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 
@@ -24,14 +24,13 @@ pub(super) async fn page(uri: Uri, headers: HeaderMap) -> Response {
     let Some(file) = dashboard::file(path) else { return not_found().await };
     let tag = format!("\"{}\"", file.tag);
     let is_known = headers.get(header::IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == tag.as_bytes());
-    let mut response = if is_known { StatusCode::NOT_MODIFIED.into_response() } else { file.bytes.into_response() };
-    let mut set = |name: HeaderName, value: HeaderValue| drop(response.headers_mut().insert(name, value));
-    set(header::CONTENT_TYPE, HeaderValue::from_static(file.content_type));
-    set(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
-    // Browsers ask each time whether the file is still the same, so that an upgrade shows at once.
-    set(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    if let Ok(tag) = HeaderValue::from_str(&tag) {
-        set(header::ETAG, tag);
-    }
-    response
+    let response = if is_known { StatusCode::NOT_MODIFIED.into_response() } else { file.bytes.into_response() };
+    let headers = [
+        (header::CONTENT_TYPE, file.content_type),
+        (header::CONTENT_SECURITY_POLICY, POLICY),
+        // Browsers ask each time whether the file is still the same, so that an upgrade shows at once.
+        (header::CACHE_CONTROL, "no-cache"),
+        (header::ETAG, &tag),
+    ];
+    (headers, response).into_response()
 }

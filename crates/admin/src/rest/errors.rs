@@ -8,7 +8,6 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use management::refusal::{Code, Refusal};
-use serde::Serialize;
 use serde_json::{Value, json};
 
 fn encode_with_details(refusal: &Refusal, mut json: Value) -> Vec<u8> {
@@ -57,15 +56,6 @@ pub fn strict_response(refusal: &Refusal) -> Response {
     refusal_response(status, refusal)
 }
 
-#[derive(Serialize)]
-struct RefusalJson<'a> {
-    code: u16,
-    message: &'a str,
-    error: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    node: Option<&'a str>,
-}
-
 /// Converts a refusal into the response of the Unix socket.
 pub fn socket_response(refusal: &Refusal) -> Response {
     refusal_response(StatusCode::OK, refusal)
@@ -77,16 +67,12 @@ pub fn http_error(status: StatusCode, code: Code, error: &str, message: &str) ->
 }
 
 pub fn refusal_response(status: StatusCode, refusal: &Refusal) -> Response {
-    let json = RefusalJson {
-        code: match refusal.code {
-            Code::Unnumbered | Code::Word => Code::Unknown as u16,
-            code => code as u16,
-        },
-        message: &refusal.message,
-        error: &refusal.error,
-        node: refusal.node.as_deref(),
-    };
-    json_response(status, encode_with_details(refusal, json!(json)))
+    let code = if matches!(refusal.code, Code::Unnumbered | Code::Word) { Code::Unknown } else { refusal.code };
+    let mut json = json!({"code": code as u16, "message": refusal.message, "error": refusal.error});
+    if let Some(node) = &refusal.node {
+        json["node"] = json!(node);
+    }
+    json_response(status, encode_with_details(refusal, json))
 }
 
 pub(super) fn json_response(status: StatusCode, body: Vec<u8>) -> Response {

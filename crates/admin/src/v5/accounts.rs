@@ -132,9 +132,8 @@ async fn change_password(admin: &Admin, request: Request) -> Result<Reply> {
     }
     let _turn = if request.caller.tenant.is_some() { Some(TENANT_HASHING.lock().await) } else { None };
     let PasswordChange { old_pwd, new_pwd } = request.body()?;
-    let before = find(admin, &request, &name)?;
+    let hash = find(admin, &request, &name)?.hash;
     // The owner of the node, who uses the Unix socket, needs no old password.
-    let hash = before.hash.clone();
     if request.port.is_some() && !run_blocking(move || passwords::verify(&hash, old_pwd.as_bytes())).await? {
         return Err(Error::new(StatusCode::BAD_REQUEST, "ERROR_PWD_NOT_MATCH", "Old password not match"));
     }

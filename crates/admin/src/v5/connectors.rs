@@ -20,10 +20,7 @@ use super::rules::metrics::Counted;
 use super::rules::storing::add_document;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::resources::reconnect_everywhere;
-use bridges::{
-    create as create_bridge, delete as delete_bridge, enable as enable_bridge, list as list_bridges,
-    metrics as bridge_metrics, show as show_bridge, update as update_bridge,
-};
+use bridges::{bridge_metrics, create_bridge, delete_bridge, enable_bridge, list_bridges, show_bridge, update_bridge};
 use views::{Overview, document_of, find, name_in_body, name_in_path};
 
 pub(super) const ROUTES: &[Route] = route_table! {

@@ -24,32 +24,26 @@ impl Error {
         Error { status, code, message: message.into(), needs_yes: None }
     }
 
-    /// 400 `BAD_REQUEST`.
     pub fn bad_request(message: impl Into<String>) -> Error {
         Error::new(StatusCode::BAD_REQUEST, "BAD_REQUEST", message)
     }
 
-    /// 404 `NOT_FOUND`.
     pub fn not_found(message: impl Into<String>) -> Error {
         Error::new(StatusCode::NOT_FOUND, "NOT_FOUND", message)
     }
 
-    /// 409 `ALREADY_EXISTS`.
     pub fn conflict(message: impl Into<String>) -> Error {
         Error::new(StatusCode::CONFLICT, "ALREADY_EXISTS", message)
     }
 
-    /// 400 `ALREADY_EXISTS`.
     pub fn already_exists(message: impl Into<String>) -> Error {
         Error::new(StatusCode::BAD_REQUEST, "ALREADY_EXISTS", message)
     }
 
-    /// 403 `UNAUTHORIZED_ROLE`.
     pub fn forbidden(message: impl Into<String>) -> Error {
         Error::new(StatusCode::FORBIDDEN, "UNAUTHORIZED_ROLE", message)
     }
 
-    /// 500 `INTERNAL_ERROR`.
     pub fn internal(message: impl ToString) -> Error {
         Error::new(StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL_ERROR", message.to_string())
     }

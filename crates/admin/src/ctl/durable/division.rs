@@ -20,7 +20,7 @@ There is no way back: the groups cannot be united, and earlier releases can neit
 
 pub(super) fn divide(call: &mut CommandCall<'_>) -> Outcome {
     let (nodes, _) = call.api.get_from_all_nodes::<NodeDurable>(STATUS)?;
-    let is_divided = nodes.iter().filter_map(|node| node.sessions.replica.as_ref()).any(|it| !it.groups.is_empty());
+    let is_divided = super::replicas(&nodes).any(|it| !it.groups.is_empty());
     if !call.api.has_consent && !is_divided {
         ask(call)?;
     }

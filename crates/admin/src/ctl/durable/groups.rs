@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use node::status::{GroupStatus, MoveStage, MoveStatus, Role};
 use platform::format::size;
 
+use super::{contents_text, replicas};
 use crate::api::durable::NodeDurable;
 
 /// Each group as the best informed node sees it, which is its leader if it has one. Empty if the cluster is not divided.
 pub(super) fn best_views(nodes: &[NodeDurable]) -> Vec<GroupStatus> {
-    let mut views: Vec<_> =
-        nodes.iter().filter_map(|node| node.sessions.replica.as_ref()).flat_map(|it| &it.groups).collect();
+    let mut views: Vec<_> = replicas(nodes).flat_map(|it| &it.groups).collect();
     views.sort_by_key(|it| (it.has_quorum, it.generation, it.term, it.role == Role::Leader, it.is_local(), it.applied));
     let best: BTreeMap<u8, &GroupStatus> = views.into_iter().map(|view| (view.group, view)).collect();
     best.into_values().cloned().collect()
@@ -23,11 +23,8 @@ pub(super) fn numbers(groups: &[&GroupStatus]) -> String {
 /// The first lines of the status. They begin with the same words as those for one group, for the sake of scripts.
 pub(super) fn summary(groups: &[GroupStatus]) -> String {
     let names = |all: Vec<&String>| Vec::from_iter(BTreeSet::from_iter(all).into_iter().cloned()).join(", ");
-    let [sessions, queued] = [|it: &GroupStatus| it.sessions, |it: &GroupStatus| it.queued]
-        .map(|field| groups.iter().map(field).sum::<u64>());
-    let plural = |count| if count == 1 { "" } else { "s" };
-    let mut text =
-        format!("{sessions} replicated session{} with {queued} message{}\n", plural(sessions), plural(queued));
+    let (sessions, queued) = (groups.iter().map(|it| it.sessions).sum(), groups.iter().map(|it| it.queued).sum());
+    let mut text = contents_text(sessions, queued) + "\n";
     let lacking: Vec<_> = groups.iter().filter(|it| !it.has_quorum).collect();
     if lacking.is_empty() {
         let leaders = names(groups.iter().filter_map(|it| it.leader.as_ref()).collect());

@@ -57,7 +57,7 @@ fn view(overview: &Overview, parts: &[(Section, Item<'_>)]) -> Value {
     bridge
 }
 
-pub(super) async fn list(admin: &Admin, _: Request) -> Result<Reply> {
+pub(super) async fn list_bridges(admin: &Admin, _: Request) -> Result<Reply> {
     let overview = Overview::of_all(admin).await?;
     let all = SECTIONS.into_iter().flat_map(|section| section.items(&overview.tables)).map(Item::name);
     let mut names: Vec<_> = all.filter(Name::is_translated).collect();
@@ -75,11 +75,11 @@ async fn checked_view(admin: &Admin, name: &Name) -> Result<Value> {
     Ok(view(&overview, &parts))
 }
 
-pub(super) async fn show(admin: &Admin, request: Request) -> Result<Reply> {
+pub(super) async fn show_bridge(admin: &Admin, request: Request) -> Result<Reply> {
     Reply::ok(&checked_view(admin, &name_in_path(&request)?).await?)
 }
 
-pub(super) async fn metrics(admin: &Admin, request: Request) -> Result<Reply> {
+pub(super) async fn bridge_metrics(admin: &Admin, request: Request) -> Result<Reply> {
     let tables = admin.rules.lock().await?;
     let counted = Counted::new(existing_parts(&tables, &name_in_path(&request)?)?[0].1, &tables);
     drop(tables);
@@ -90,7 +90,7 @@ pub(super) async fn metrics(admin: &Admin, request: Request) -> Result<Reply> {
     Reply::ok(&answer)
 }
 
-pub(super) async fn create(admin: &Admin, request: Request) -> Result<Reply> {
+pub(super) async fn create_bridge(admin: &Admin, request: Request) -> Result<Reply> {
     let (body, (mut draft, tables)) = (Value::Object(request.body()?), begin(admin).await?);
     let name = name_in_body(&body)?;
     if !parts(&tables, &name).is_empty() || Section::Connectors.find(&tables, &name).is_some() {
@@ -104,7 +104,7 @@ pub(super) async fn create(admin: &Admin, request: Request) -> Result<Reply> {
     Reply::created(&checked_view(admin, &name).await?)
 }
 
-pub(super) async fn update(admin: &Admin, request: Request) -> Result<Reply> {
+pub(super) async fn update_bridge(admin: &Admin, request: Request) -> Result<Reply> {
     let (name, body, (mut draft, tables)) =
         (name_in_path(&request)?, Value::Object(request.body()?), begin(admin).await?);
     let earlier = existing_parts(&tables, &name)?;
@@ -131,7 +131,7 @@ fn users<'t>(tables: &'t Tables, connector: Option<&str>) -> Vec<Item<'t>> {
     all.filter(|item| item.connector() == connector).collect()
 }
 
-pub(super) async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
+pub(super) async fn delete_bridge(admin: &Admin, request: Request) -> Result<Reply> {
     let (mut draft, tables) = begin(admin).await?;
     for (_, item) in existing_parts(&tables, &name_in_path(&request)?)? {
         remove_channel(&mut draft, item, request.query("also_delete_dep_actions") == Some("true"))?;
@@ -143,7 +143,7 @@ pub(super) async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
     Reply::no_content()
 }
 
-pub(super) async fn enable(admin: &Admin, request: Request) -> Result<Reply> {
+pub(super) async fn enable_bridge(admin: &Admin, request: Request) -> Result<Reply> {
     let (is_enabled, (mut draft, tables)) = (enabled_in_path(&request)?, begin(admin).await?);
     let name = name_in_path(&request)?;
     for (_, item) in existing_parts(&tables, &name)? {
