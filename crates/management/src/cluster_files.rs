@@ -22,7 +22,6 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// Time limit for a record to reach another node. It is below that of a query.
 const ARRIVAL_LIMIT: Duration = Duration::from_secs(4);
-/// Maximum number of shared files.
 const FILES_MAX: usize = 1_000;
 
 query_table! {

@@ -34,10 +34,6 @@ impl From<bool> for Consent {
 pub struct Losses(pub Vec<String>);
 
 impl Losses {
-    pub fn add(&mut self, sentence: String) {
-        self.0.push(sentence);
-    }
-
     /// Returns the first sentences, and the number of the others.
     pub fn into_sentences(mut self) -> Vec<String> {
         if self.0.len() > SENTENCES_MAX {

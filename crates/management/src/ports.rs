@@ -183,16 +183,6 @@ fn account_kind(listener: &HttpListener) -> AccountKind {
     if listener.for_users { AccountKind::User } else { AccountKind::Application }
 }
 
-/// Retries to open a port until that succeeds.
-async fn open_when_free(port: &HttpPort, alarms: &AlarmHandle) -> (TcpListener, PortOptions) {
-    loop {
-        tokio::time::sleep(RETRY_EVERY).await;
-        if let Some(opened) = try_open(port, alarms) {
-            return opened;
-        }
-    }
-}
-
 /// Opens a port. If that is not possible, an alarm reports the reason.
 fn try_open(port: &HttpPort, alarms: &AlarmHandle) -> Option<(TcpListener, PortOptions)> {
     let HttpListener { name, address, .. } = &port.listener;
@@ -214,14 +204,17 @@ fn try_open(port: &HttpPort, alarms: &AlarmHandle) -> Option<(TcpListener, PortO
 
 async fn serve(
     port: Arc<HttpPort>,
-    opened: Option<(TcpListener, PortOptions)>,
+    mut opened: Option<(TcpListener, PortOptions)>,
     files: FileVersions,
     server: PortServer,
     alarms: AlarmHandle,
 ) {
-    let (socket, limits) = match opened {
-        Some(opened) => opened,
-        None => open_when_free(&port, &alarms).await,
+    let (socket, limits) = loop {
+        if let Some(opened) = opened {
+            break opened;
+        }
+        tokio::time::sleep(RETRY_EVERY).await;
+        opened = try_open(&port, &alarms);
     };
     tokio::select! {
         () = renew_certificates(&port, files, limits.tls.clone()) => {}

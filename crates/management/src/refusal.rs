@@ -43,7 +43,6 @@ pub struct Refusal {
     pub code: Code,
     /// A one-word error code for programs.
     pub error: String,
-    /// A human-readable error message.
     pub message: String,
     /// The node that the error is about, if it is about one.
     pub node: Option<String>,
@@ -54,7 +53,6 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// A refusal that names no node.
     pub fn new(code: Code, error: impl Into<String>, message: impl Into<String>) -> Refusal {
         Refusal { code, error: error.into(), message: message.into(), node: None, field: "", details: Vec::new() }
     }

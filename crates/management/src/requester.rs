@@ -4,7 +4,6 @@ use auth::AccountKind;
 
 use crate::Consent;
 
-/// The sender of a request.
 #[derive(Clone, Default)]
 pub struct Requester {
     pub account: String,

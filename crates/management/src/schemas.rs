@@ -16,6 +16,14 @@ use crate::refusal::Mistake;
 
 const NAME_BYTES_MAX: usize = 64;
 
+/// Checks the name of a schema, a stream or a queue.
+pub(crate) fn check_entry_name(name: &str) -> Result<(), Mistake> {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    let is_valid = is_plain && name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.len() <= NAME_BYTES_MAX;
+    let why = "letters, digits, -, _ and ., and begins with a letter or digit";
+    is_valid.then_some(()).ok_or_else(|| ("name", format!("a name has up to {NAME_BYTES_MAX} {why}")))
+}
+
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SchemaEntry {
@@ -63,11 +71,8 @@ impl SchemaEntry {
     /// Returns the qualified name, and the compiled schema. This blocks.
     pub fn compile(self) -> Result<(String, Schema), Mistake> {
         let SchemaEntry { name, tenant, kind, files, message, topic } = self;
-        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-        if !is_plain || !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || name.len() > NAME_BYTES_MAX {
-            let why = "letters, digits, -, _ and ., and begins with a letter or digit";
-            return Err(("name", format!("a name has up to {NAME_BYTES_MAX} {why}")));
-        } else if tenant.as_deref().is_some_and(|name| !tenant::is_valid_name(name)) {
+        check_entry_name(&name)?;
+        if tenant.as_deref().is_some_and(|name| !tenant::is_valid_name(name)) {
             return Err(("tenant", "no tenant can have this name".to_owned()));
         }
         let format = if kind == SchemaType::Cbor { Format::Cbor } else { Format::Protobuf };

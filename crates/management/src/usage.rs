@@ -64,6 +64,7 @@ pub struct Usage {
 }
 
 /// The reports of all nodes about the tenants that have been used.
+#[derive(Default)]
 pub struct UsageTable {
     tenants: BTreeMap<Arc<str>, Box<TenantEntry>>,
     /// The last change of this node's reports.
@@ -155,32 +156,13 @@ impl TenantEntry {
     }
 }
 
-impl Default for UsageTable {
-    fn default() -> UsageTable {
-        let cursor = Cursor { run: u64::from_be_bytes(platform::random::bytes()), change: 0 };
-        UsageTable {
-            tenants: BTreeMap::new(),
-            cursor,
-            peers: BTreeMap::new(),
-            active: BTreeMap::new(),
-            needs_full_round: true,
-            labels: 0,
-            lacks_labels: false,
-            sample_turn: 0,
-            ledgers: Ledgers::default(),
-            largest: Default::default(),
-            disk_space: None,
-            refused: Vec::new(),
-        }
-    }
-}
-
 impl UsageTable {
     /// Begins with the counts of the earlier runs. This blocks.
     pub fn load(node: &Node) -> UsageTable {
         let ledgers = Ledgers::load(&node.settings().node.data_dir);
         ledgers.names().for_each(|name| _ = node.open_tenant_meter(name));
-        UsageTable { ledgers, ..UsageTable::default() }
+        let cursor = Cursor { run: u64::from_be_bytes(platform::random::bytes()), change: 0 };
+        UsageTable { cursor, needs_full_round: true, ledgers, ..UsageTable::default() }
     }
 
     /// Lets the next round visit all tenants, as their records have changed.

@@ -198,10 +198,9 @@ impl Accounts {
         if stored().is_none() {
             return;
         }
-        let password = password.to_owned();
-        let renewed = run_blocking(move || passwords::hash(password.as_bytes())).await;
+        let renewed = hash_password(password.to_owned()).await;
         // The password may have changed meanwhile.
-        if let (Ok(Some(hash)), Some(_)) = (renewed, stored())
+        if let (Ok(hash), Some(_)) = (renewed, stored())
             && let Err(why) =
                 self.write(kind, name, AccountChange::of_secret(AccountSecret::Hash(hash)), Policy::Change).await
         {

@@ -48,7 +48,7 @@ impl SeenPasswords {
     /// Notes the password of a line, and compares it with the previous one.
     pub fn see(&mut self, line: &Line<'_>) -> LineState {
         let state = match self.hashes.get(&line.id) {
-            Some(hash) if line.has_quick_hash(hash) => return LineState::Unchanged,
+            Some(hash) if verify(hash, line.password.as_bytes()) => return LineState::Unchanged,
             Some(_) => LineState::Changed,
             None => LineState::New,
         };
@@ -166,10 +166,6 @@ impl<'a> Line<'a> {
 
     /// Returns the number of configured passwords that came after this one, or `None` if it was never in force.
     fn age(&self) -> Option<usize> {
-        self.history.passwords.iter().position(|hash| self.has_quick_hash(hash))
-    }
-
-    fn has_quick_hash(&self, hash: &str) -> bool {
-        verify(hash, self.password.as_bytes())
+        self.history.passwords.iter().position(|hash| verify(hash, self.password.as_bytes()))
     }
 }

@@ -22,7 +22,6 @@ const TOKENS_MAX: usize = 16_384;
 /// A SHA-256 digest.
 pub type Digest = [u8; 32];
 
-/// Returns the digest of a list of texts.
 pub fn digest(parts: &[&str]) -> Digest {
     use sha2::Digest as _;
     let mut digest = sha2::Sha256::new();

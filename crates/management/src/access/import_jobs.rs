@@ -14,7 +14,6 @@ use crate::Namespace;
 /// The imports whose requests wait for their answers, the oldest first.
 static JOBS: Mutex<Vec<Arc<ImportJob>>> = Mutex::new(Vec::new());
 
-/// One import.
 pub struct ImportJob {
     namespace: Namespace,
     id: Option<String>,

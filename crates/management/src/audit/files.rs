@@ -28,7 +28,7 @@ impl AuditFiles {
 
     /// `tenant` is that of the account.
     pub fn write(&mut self, line: &str, tenant: Option<String>) -> io::Result<()> {
-        let (bytes, size_max) = (line.len() as u64, self.main.size_max);
+        let (bytes, size_max) = (line.len() as u64, self.main.settings.size_max);
         let is_beyond_share = |tenant: &String| {
             self.used.0.get(tenant).is_some_and(|own| *own >= size_max / SHARE_OF_ONE)
                 || self.used.1 >= size_max / SHARE_OF_ALL
@@ -49,26 +49,23 @@ impl AuditFiles {
 
 /// An audit file, which only the node's user can read. It is rotated when full: `audit.log.1` is the latest full file.
 struct AuditFile {
-    path: PathBuf,
-    size_max: u64,
-    /// Maximum number of files, including the current file.
-    count_max: u32,
+    settings: Settings,
     out: Option<File>,
 }
 
 impl AuditFile {
-    fn new(Settings { file, size_max, count_max }: Settings) -> AuditFile {
-        AuditFile { path: file, size_max, count_max, out: None }
+    fn new(settings: Settings) -> AuditFile {
+        AuditFile { settings, out: None }
     }
 
     /// Returns true if the line has begun a new file.
     fn write(&mut self, line: &str) -> io::Result<bool> {
-        let mut out = match self.out.take().filter(|out| is_still_at_path(out, &self.path)) {
+        let mut out = match self.out.take().filter(|out| is_still_at_path(out, &self.settings.file)) {
             Some(out) => out,
             None => self.open()?,
         };
         let size = out.metadata()?.len();
-        let is_full = size + line.len() as u64 > self.size_max;
+        let is_full = size + line.len() as u64 > self.settings.size_max;
         if is_full {
             self.rotate();
             out = self.open()?;
@@ -79,19 +76,20 @@ impl AuditFile {
     }
 
     fn open(&self) -> io::Result<File> {
-        if let Some(dir) = self.path.parent() {
+        if let Some(dir) = self.settings.file.parent() {
             fs::create_dir_all(dir)?;
         }
-        OpenOptions::new().create(true).append(true).mode(0o600).open(&self.path)
+        OpenOptions::new().create(true).append(true).mode(0o600).open(&self.settings.file)
     }
 
     fn rotate(&self) {
-        for number in (1..self.count_max).rev() {
+        let Settings { file, count_max, .. } = &self.settings;
+        for number in (1..*count_max).rev() {
             // Errors are ignored: some of the numbered files may not exist yet.
-            let _ = fs::rename(rotated_file_path(&self.path, number - 1), rotated_file_path(&self.path, number));
+            let _ = fs::rename(rotated_file_path(file, number - 1), rotated_file_path(file, number));
         }
-        if self.count_max <= 1 {
-            let _ = fs::remove_file(&self.path);
+        if *count_max <= 1 {
+            let _ = fs::remove_file(file);
         }
     }
 }
@@ -103,11 +101,7 @@ fn is_still_at_path(file: &File, path: &Path) -> bool {
 }
 
 pub(super) fn rotated_file_path(path: &Path, number: u32) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    if number > 0 {
-        name.push(format!(".{number}"));
-    }
-    name.into()
+    if number == 0 { path.to_owned() } else { path.with_added_extension(number.to_string()) }
 }
 
 #[cfg(test)]

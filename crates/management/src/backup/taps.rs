@@ -5,14 +5,15 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base64::prelude::{BASE64_STANDARD, Engine};
 use broker::replica::SessionGroup;
 use node::Node;
 use node::replica::backup::JournalTap;
 use node::status::{GroupStatus, ReplicaStatus, Role};
 use parking_lot::Mutex;
 use platform::task::spawn_blocking;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
+
+use crate::queue_view::local::{from_base64, to_base64};
 
 /// Each error is a text for the operator.
 type Result<T> = std::result::Result<T, String>;
@@ -31,7 +32,8 @@ struct OpenTap {
 }
 
 /// Bytes in the reply of a node.
-pub(crate) struct Chunk(pub Vec<u8>);
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Chunk(#[serde(serialize_with = "to_base64", deserialize_with = "from_base64")] pub Vec<u8>);
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct GroupState {
@@ -101,17 +103,5 @@ impl Taps {
         let is_idle = |(number, open): (&u64, &OpenTap)| (open.used_at.elapsed() >= IDLE_LIMIT).then_some(*number);
         let idle = Vec::from_iter(self.0.lock().iter().filter_map(is_idle));
         idle.into_iter().for_each(|number| self.close(number));
-    }
-}
-
-impl Serialize for Chunk {
-    fn serialize<S: Serializer>(&self, to: S) -> std::result::Result<S::Ok, S::Error> {
-        to.serialize_str(&BASE64_STANDARD.encode(&self.0))
-    }
-}
-
-impl<'a> Deserialize<'a> for Chunk {
-    fn deserialize<D: Deserializer<'a>>(from: D) -> std::result::Result<Chunk, D::Error> {
-        BASE64_STANDARD.decode(String::deserialize(from)?).map(Chunk).map_err(serde::de::Error::custom)
     }
 }

@@ -132,7 +132,6 @@ impl Donor {
         })?
     }
 
-    /// Counts the clients and sessions of the node.
     pub async fn measure_load(&self) -> Load {
         let counts = self.node.occupancy().await;
         let mut load = Load { connections: counts.connections, absent: counts.sessions, is_stuck: false };

@@ -1,10 +1,10 @@
 //! `data/.evacuation`, which continues an evacuation after a restart. Format 1 is `{"format":1,"options":{…}}`.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use platform::atomic_file::write_atomically;
+use platform::atomic_file::{sync_parent, write_atomically};
 use serde_json::{Value, json};
 
 use super::options::{EvacuationOptions, Options};
@@ -43,6 +43,6 @@ impl EvacuationFile {
             return Ok(());
         }
         fs::remove_file(&self.0)?;
-        self.0.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+        sync_parent(&self.0)
     }
 }

@@ -101,7 +101,7 @@ fn for_each_key(list: &[u8], mut visit: impl FnMut(Parts<'_>)) {
 }
 
 fn digest(bytes: &[u8]) -> String {
-    Sha256::digest(bytes)[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+    auth::passwords::hex(&Sha256::digest(bytes)[..8])
 }
 
 /// The records of all sets at the start of a run.

@@ -4,9 +4,6 @@ use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::access::hashing;
-use crate::refusal::{Result, run_blocking};
-
 /// A node makes one run at a time.
 static PROGRESS: Mutex<Progress> = Mutex::new(Progress { step: String::new(), done: 0, total: 0 });
 
@@ -30,19 +27,4 @@ pub fn begin_step(step: &str, total: usize) {
 
 pub fn advance() {
     PROGRESS.lock().done += 1;
-}
-
-/// Maps items on threads of low priority, and counts each as progress.
-pub async fn map_in_parallel<T: Send + Sync + 'static, R: Send + 'static>(
-    items: Vec<T>,
-    map: impl Fn(&T) -> R + Send + Sync + 'static,
-) -> Result<Vec<(T, R)>> {
-    run_blocking(move || {
-        let results = hashing::map_in_parallel(&items, |item| {
-            advance();
-            map(item)
-        });
-        items.into_iter().zip(results).collect()
-    })
-    .await
 }

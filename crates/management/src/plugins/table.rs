@@ -10,7 +10,6 @@ use super::handle::ModuleList;
 use super::{PluginChange, PreparedChange, access, features, gateway};
 use crate::Admin;
 
-/// A plugin or a module.
 #[derive(Clone, Copy)]
 pub struct Plugin {
     pub name: &'static str,

@@ -13,8 +13,7 @@ use serde_json::json;
 
 use super::background;
 use super::local::{self, Batch, LocalPart, Place, RawMessage, ReadFailure};
-use crate::query::{self};
-use crate::{Admin, Code, Namespace, Refusal, Result, query_table, silent};
+use crate::{Admin, Code, Namespace, Refusal, Result, Scope, query, query_table, silent};
 
 query_table! {
     "QueueParts1" ListParts(range: QueueRange) -> Vec<LocalPart> = |admin| local::parts(&admin.node, range).await;
@@ -263,8 +262,7 @@ async fn find_parts(admin: &Admin, nodes: &mut Vec<String>, range: &QueueRange) 
 
 async fn read_slice(admin: &Admin, part: &Part, range: &QueueRange, skipped: usize) -> Reading {
     let asked = ReadPart(part.place, range.clone(), skipped);
-    let reply = query::ask_nodes(admin, part.nodes[..1].to_vec(), query::TIMEOUT, asked).await.pop();
-    reply.map_or(Err(ReadFailure::Silent), |(_, reading)| reading)
+    query::ask_one(admin, Scope::Node(part.nodes[0].clone()), asked).await.unwrap_or(Err(ReadFailure::Silent))
 }
 
 /// Reads a batch, with all slices of a large message. The batch is empty if that message is consumed meanwhile.

@@ -148,7 +148,7 @@ impl Stalls {
     /// Keeps an alarm for each stalled consumer of this node, until the future is dropped.
     pub async fn run(self, admin: Arc<Admin>) {
         let (node, _observer) = (&admin.node, admin.node.add_observer(self.clone()));
-        let (mut windows, mut active) = (HashMap::new(), BTreeMap::<String, (Value, String)>::new());
+        let (mut windows, mut active) = (HashMap::new(), BTreeMap::<String, Value>::new());
         loop {
             if timeout(ROUND_PAUSE, self.0.1.notified()).await.is_ok() {
                 sleep(10 * STEP_PAUSE).await;
@@ -166,9 +166,9 @@ impl Stalls {
                 node.alarms().deactivate(AlarmKind::ConsumerStalled.of(id));
             }
             for (id, (details, message)) in found {
-                if active.get(&id).map_or(active.len() < ALARMS_MAX, |known| known.0 != details) {
-                    node.alarms().update(AlarmKind::ConsumerStalled.of(&id), details.clone(), message.clone());
-                    active.insert(id, (details, message));
+                if active.get(&id).map_or(active.len() < ALARMS_MAX, |known| *known != details) {
+                    node.alarms().update(AlarmKind::ConsumerStalled.of(&id), details.clone(), message);
+                    active.insert(id, details);
                 }
             }
         }

@@ -4,7 +4,6 @@
 //! nodes with older or fewer files undo nothing. Two kinds of records hold digests for that: `declared` has the definition that
 //! was last taken over, and `declared_by` all that a node has last read.
 
-mod alarm;
 #[cfg(test)]
 mod tests;
 
@@ -18,7 +17,7 @@ use futures_util::FutureExt;
 use integration::defaults::HasParams;
 use integration::definition::{Resource, Rule, SharedAction};
 use integration::sharing::Definitions;
-use node::{Node, RecordKind, RecordMap};
+use node::{AlarmKind, Node, RecordKind, RecordMap};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -82,10 +81,10 @@ pub(super) async fn apply_with(admin: &Admin, consent: Consent) {
     let node = &admin.node;
     let declaration = match Declaration::parse(node.settings().rule_engine.definitions.reveal()) {
         Ok(declaration) => declaration,
-        Err(why) => return alarm::report(node, &[located(why)]),
+        Err(why) => return update_alarm(node, &[located(why)]),
     };
     let Some((mut draft, findings)) = declaration.plan(admin, consent).await else { return };
-    alarm::report(node, &findings.problems);
+    update_alarm(node, &findings.problems);
     if findings.waits {
         let is_due = admin.rules.file_is_due.clone();
         platform::task::spawn(tokio::time::sleep(RETRY_PAUSE).map(move |()| is_due.notify_one()));
@@ -98,6 +97,17 @@ pub(super) async fn apply_with(admin: &Admin, consent: Consent) {
     node.write_records_low_priority(std::mem::take(&mut draft.writes).into_iter().map(write).collect()).await;
     drop(draft);
     admin.rules.apply().await;
+}
+
+/// Raises the alarm about declared definitions that cannot run, or ends it if there is no problem.
+fn update_alarm(node: &Node, problems: &[String]) {
+    const PROBLEMS_MAX: usize = 100;
+    if problems.is_empty() {
+        return node.alarms().deactivate(AlarmKind::RuleDefinitions);
+    }
+    let problems = &problems[..problems.len().min(PROBLEMS_MAX)];
+    let message = format!("Rules or resources of the configuration cannot run: {}", problems.join("; "));
+    node.alarms().update(AlarmKind::RuleDefinitions, json!({ "problems": problems }), message);
 }
 
 fn located(why: String) -> String {

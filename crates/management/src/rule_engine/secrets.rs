@@ -5,14 +5,12 @@ mod json_body;
 use std::collections::HashMap;
 use std::ops::Range;
 
-use config::secrets::is_secret_name;
+use config::secrets::{HIDDEN, is_secret_name};
 use integration::defaults::{action_fields, resource_fields};
 use integration::definition::{Resource, Rule, SharedAction, for_each_action_mut};
 use integration::engine::ActionPreview;
 use integration::form::{Field, FieldKind, Params};
 use serde_json::Value;
-
-const MASK: &str = "******";
 
 /// The parameters that determine which server receives the secrets, in addition to the scheme and host of `url`.
 const ADDRESS: [&str; 11] = [
@@ -95,16 +93,16 @@ fn restore(params: &mut Params, stored: Option<&Params>, fields: &[Field]) -> Re
     for TextWithSecrets { text, parts } in find_secrets(params, fields).into_iter().rev() {
         for (name, range) in parts.into_iter().rev() {
             let secret = kept.get_mut(&name).and_then(Vec::pop);
-            if text[range.clone()] == *MASK {
+            if text[range.clone()] == *HIDDEN {
                 let lost = || {
-                    format!("{name}: {MASK} keeps a stored secret only for the same address; enter the secret again")
+                    format!("{name}: {HIDDEN} keeps a stored secret only for the same address; enter the secret again")
                 };
                 text.replace_range(range, &secret.ok_or_else(lost)?);
             }
         }
     }
     // The answers for viewers have masks in further places.
-    match ["url", "path", "base_path"].into_iter().find(|name| params.text(name).contains(MASK)) {
+    match ["url", "path", "base_path"].into_iter().find(|name| params.text(name).contains(HIDDEN)) {
         Some(name) => Err(format!("{name} has asterisks in place of a secret: enter it again")),
         None => Ok(()),
     }
@@ -127,7 +125,7 @@ struct TextWithSecrets<'a> {
 
 impl TextWithSecrets<'_> {
     fn hide(self) {
-        self.parts.into_iter().rev().for_each(|(_, range)| self.text.replace_range(range, MASK));
+        self.parts.into_iter().rev().for_each(|(_, range)| self.text.replace_range(range, HIDDEN));
     }
 }
 
@@ -160,14 +158,14 @@ fn collect_secrets<'a>(name: String, value: &'a mut Value, is_secret: bool, foun
         }
         Value::Array(items) => items.iter_mut().for_each(|item| collect_item_secrets(&name, item, is_secret, found)),
         Value::String(text) => {
-            let is_masked_file = name.ends_with(".file") && text == MASK;
+            let is_masked_file = name.ends_with(".file") && text == HIDDEN;
             let has_scheme = text.split_once(' ').is_some_and(|(scheme, _)| {
                 ["bearer", "basic", "token", "apikey"].iter().any(|known| scheme.eq_ignore_ascii_case(known))
             });
             // A certificate file may also contain the private key.
             let is_key = text.contains("PRIVATE KEY-----");
             let mut parts =
-                if is_secret || is_masked_file || is_key || (is_header(&name) && (has_scheme || text == MASK)) {
+                if is_secret || is_masked_file || is_key || (is_header(&name) && (has_scheme || text == HIDDEN)) {
                     vec![(name, 0..text.len())]
                 } else if name == "body" && text.trim_start().starts_with(['{', '[']) {
                     json_body::find_secrets(&name, text)
@@ -260,18 +258,18 @@ mod tests {
     #[test]
     fn an_answer_has_no_secret_and_can_be_sent_back() {
         for (stored, shown) in [
-            (json!({"pin": "1234", "db_password": "x"}), json!({"pin": MASK, "db_password": MASK})),
+            (json!({"pin": "1234", "db_password": "x"}), json!({"pin": HIDDEN, "db_password": HIDDEN})),
             (json!({"pin": "", "keyfile": "etc/k.pem"}), json!({"pin": "", "keyfile": "etc/k.pem"})),
             (
                 json!({"keyfile": {"file": "k", "filename": "k.pem"}}),
-                json!({"keyfile": {"file": MASK, "filename": "k.pem"}}),
+                json!({"keyfile": {"file": HIDDEN, "filename": "k.pem"}}),
             ),
-            (json!({"certfile": {"file": "-----BEGIN PRIVATE KEY-----"}}), json!({"certfile": {"file": MASK}})),
+            (json!({"certfile": {"file": "-----BEGIN PRIVATE KEY-----"}}), json!({"certfile": {"file": HIDDEN}})),
             (json!({"url": "http://joe:p@ss@h/a@b"}), json!({"url": "http://joe:******@h/a@b"})),
             (json!({"url": "https://t0ken:@h"}), json!({"url": "https://******@h"})),
             (
                 json!({"headers": {"Authorization": "x", "accept": "*"}}),
-                json!({"headers": {"Authorization": MASK, "accept": "*"}}),
+                json!({"headers": {"Authorization": HIDDEN, "accept": "*"}}),
             ),
             (json!({"body": "api_key=a&t=${payload.t}"}), json!({"body": "api_key=******&t=${payload.t}"})),
             (
@@ -283,14 +281,14 @@ mod tests {
                 json!({"body": r#"[{"auth": {"id": "******", "all": ["******", ${x}], "on": true}, "é": {"pwd": "******", "t": "d"}}, "e"]"#}),
             ),
             (json!({"body": r#"{"key": "cut\"#}), json!({"body": r#"{"key": "******"#})),
-            (json!({"headers": {"x-site": "Bearer x"}}), json!({"headers": {"x-site": MASK}})),
+            (json!({"headers": {"x-site": "Bearer x"}}), json!({"headers": {"x-site": HIDDEN}})),
             (
                 json!({"url": "http://j:a@h/?db=1&apikey=bb&apikey=c", "path": "/in?sig=d&key=${topic}"}),
                 json!({"url": "http://j:******@h/?db=1&apikey=******&apikey=******", "path": "/in?sig=******&key=${topic}"}),
             ),
             (
                 json!({"ext": [{"key": "Token", "value": "a"}, {"key": "site", "value": "7"}, ["token", "b"], {"pwd": "c"}]}),
-                json!({"ext": [{"key": "Token", "value": MASK}, {"key": "site", "value": "7"}, ["token", MASK], {"pwd": MASK}]}),
+                json!({"ext": [{"key": "Token", "value": HIDDEN}, {"key": "site", "value": "7"}, ["token", HIDDEN], {"pwd": HIDDEN}]}),
             ),
         ] {
             let mut answer = params(stored.clone());
@@ -306,7 +304,7 @@ mod tests {
         let stored = params(json!({"pin": 1234, "ext_headers": r#"[{"key": "token", "value": "a"}]"#}));
         let mut answer = stored.clone();
         hide(&mut answer, FIELDS);
-        assert_eq!(json!(answer), json!({"pin": MASK, "ext_headers": [{"key": "token", "value": MASK}]}));
+        assert_eq!(json!(answer), json!({"pin": HIDDEN, "ext_headers": [{"key": "token", "value": HIDDEN}]}));
         restore(&mut answer, Some(&stored), FIELDS).unwrap();
         assert_eq!(json!(answer), json!({"pin": "1234", "ext_headers": [{"key": "token", "value": "a"}]}));
     }

@@ -106,7 +106,7 @@ impl History {
     /// Returns the record for a new change, with a time after all known changes.
     pub fn new_record(&self, now: u64, author: Author, undoes: Option<String>, edits: Edits) -> ChangeRecord {
         let at = self.0.last().map_or(now, |last| now.max(last.at.saturating_add(1)));
-        let id = platform::random::bytes::<5>().map(|byte| format!("{byte:02x}")).concat();
+        let id = auth::passwords::hex(&platform::random::bytes::<5>());
         ChangeRecord { format: FORMAT, id, at, author, undoes, edits }
     }
 

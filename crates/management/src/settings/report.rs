@@ -201,7 +201,6 @@ impl Fault {
     }
 }
 
-/// Returns a line for each fault.
 pub fn fault_lines(faults: &[Fault]) -> Vec<String> {
     let line = |Fault { message, nodes, .. }: &Fault| {
         if nodes.is_empty() { message.clone() } else { format!("{}: {message}", nodes.join(", ")) }

@@ -45,9 +45,7 @@ pub async fn submit_change(admin: &Admin, order: ChangeRequest, account: String,
     let first = Members::query_cluster(admin, Scope::Cluster).await.require_all_answers()?.running.into_iter().min();
     let first = first.ok_or_else(|| Fault::list_of_one("the node stops"))?;
     let query = Coordinate(order, Author { node: admin.node.name().to_owned(), account }, mode);
-    let reply =
-        query_nodes(admin, std::slice::from_ref(&first), CHANGE_LIMIT, query).await.pop().and_then(|(_, reply)| reply);
-    reply.ok_or_else(|| {
+    query::ask_one_within(admin, Scope::Node(first.clone()), CHANGE_LIMIT, query).await.map_err(|_| {
         vec![Fault::maybe_applied(format!("{first} does not answer. The history shows whether it has made the change"))]
     })?
 }

@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::refusal::Mistake;
+use crate::schemas::check_entry_name;
 
-const NAME_BYTES_MAX: usize = 64;
 const FILTER_BYTES_MAX: usize = 1_024;
 const PREFETCH_MAX: u16 = 1_000;
 const BYTES_MIN: u64 = 1 << 20;
@@ -94,14 +94,7 @@ impl Entry {
             Entry::Stream(it) => (&it.name, &it.tenant, &it.filter, Terms::Stream(it.terms()?)),
             Entry::Queue(it) => (&it.name, &it.tenant, &it.filter, Terms::Queue(it.terms()?)),
         };
-        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        if !name.starts_with(|c: char| c.is_ascii_alphanumeric())
-            || name.len() > NAME_BYTES_MAX
-            || !name.bytes().all(is_valid)
-        {
-            let why = "letters, digits, -, _ and ., and begins with a letter or digit";
-            return Err(("name", format!("a name has up to {NAME_BYTES_MAX} {why}")));
-        }
+        check_entry_name(name)?;
         if !mqtt::topic::valid_filter(filter, None) || filter.len() > FILTER_BYTES_MAX {
             return Err((
                 "filter",

@@ -6,7 +6,7 @@ use broker::streams::log::{Change, Excerpt, Item, Log, Wanted};
 use streaming::{NodeLog, Overview};
 
 use super::writer::deleted;
-use crate::{Consent, Losses, Refusal, Result};
+use crate::{Consent, Refusal, Result};
 
 /// Number of dead letters that one request to the Raft log removes.
 const STEP: usize = 1_000;
@@ -91,8 +91,7 @@ pub async fn remove(log: &NodeLog, queue: &Declaration, only: Option<LetterId>, 
             }
         };
         // Without any, a letter that comes meanwhile must stay too.
-        let losses = Losses(Vec::from_iter((count > 0).then(|| deleted(count, "dead letter", queue))));
-        return losses.allow(Consent::Missing).map(|()| Removed::default());
+        return deleted(count, "dead letter", queue).allow(Consent::Missing).map(|()| Removed::default());
     }
     let mut removed = Removed::default();
     for group in Vec::from_iter(log.groups().iter().filter(|group| only.is_none_or(|it| it.1 == group.index()))) {

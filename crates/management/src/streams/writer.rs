@@ -139,7 +139,8 @@ impl Writer {
                         Some(Answer::Count(count)) => vec![(count, "message")],
                         // A replica of release 0.6 does not count them for a guest.
                         _ => {
-                            losses.add(format!("up to {}", deleted(sum(Status::count), "message", old)));
+                            let all = deleted(sum(Status::count), "message", old);
+                            losses.0.extend(all.0.iter().map(|sentence| format!("up to {sentence}")));
                             continue;
                         }
                     }
@@ -147,10 +148,7 @@ impl Writer {
                 // A queue beyond its limits refuses new jobs, and keeps those that it has.
                 (Some(_), _) => continue,
             };
-            counts
-                .into_iter()
-                .filter(|(count, _)| *count > 0)
-                .for_each(|(count, noun)| losses.add(deleted(count, noun, old)));
+            losses.0.extend(counts.into_iter().flat_map(|(count, noun)| deleted(count, noun, old).0));
         }
         Ok(losses)
     }
@@ -277,10 +275,9 @@ impl Writer {
     }
 }
 
-/// A sentence such as `20 jobs of the queue print are deleted`.
-pub(super) fn deleted(count: u64, noun: &str, of: &Declaration) -> String {
-    let (ending, verb) = if count == 1 { ("", "is") } else { ("s", "are") };
-    format!("{count} {noun}{ending} of {} {verb} deleted", title(of))
+/// The loss as a sentence such as `20 jobs of the queue print are deleted`, unless the count is 0.
+pub(super) fn deleted(count: u64, noun: &str, of: &Declaration) -> Losses {
+    Losses::default().count(count, &format!("{noun}(s) of {}", title(of)))
 }
 
 fn title(declaration: &Declaration) -> String {

@@ -176,7 +176,6 @@ impl ExportReader {
         Ok(())
     }
 
-    /// Reads the retained messages.
     pub fn retained<E: From<ExportError>>(&mut self, take: TakePart<'_, E>) -> Result<(), E> {
         self.json.for_each_batch(RETAINED, &mut |rows| {
             let mut part = ImportedData::default();

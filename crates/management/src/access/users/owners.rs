@@ -2,7 +2,7 @@
 
 use std::sync::Once;
 
-use auth::{Kind, Lists, User};
+use auth::{Kind, User};
 use node::Node;
 
 use super::{UserChange, UserStore};
@@ -11,8 +11,6 @@ use crate::{Code, Refusal, Result};
 /// Maximum number of users up to which the accounts of a tenant can add more, and the size of their names in bytes.
 const TENANT_USERS_MAX: usize = 100_000;
 const TENANT_NAME_BYTES_MAX: usize = 256;
-
-const KINDS: [Kind; 2] = [Kind::Username, Kind::ClientId];
 
 impl UserStore {
     /// Returns the tenant of a user after a change, unless the caller may not give it that one.
@@ -35,7 +33,8 @@ impl UserStore {
         let lists = node.access_control().lists();
         // The platform may move a user to another tenant.
         let is_moved = |group: &str, kind| self.namespace.is_platform() && group == self.group && kind == self.kind;
-        let mut others = groups_and_kinds(&lists).filter(|(group, kind)| !is_moved(group, *kind));
+        let stores = lists.user_groups().flat_map(|group| [(group, Kind::Username), (group, Kind::ClientId)]);
+        let mut others = stores.filter(|(group, kind)| !is_moved(group, *kind));
         others.any(|(group, kind)| lists.stored_user(group, kind, name).is_some_and(|it| it.tenant() != tenant))
     }
 
@@ -81,8 +80,4 @@ impl UserStore {
         }
         Ok(())
     }
-}
-
-fn groups_and_kinds(lists: &Lists) -> impl Iterator<Item = (&str, Kind)> {
-    lists.user_groups().flat_map(|group| KINDS.map(|kind| (group, kind)))
 }

@@ -5,13 +5,13 @@ use config::secrets::HIDDEN;
 use platform::Clock;
 
 use crate::access::accounts::{AccountChange, AccountSecret};
+use crate::access::hashing;
 use crate::manifest::entries::{AccountEntry, ApiKeyEntry};
 use crate::manifest::owners::{EntryKey, Section};
 use crate::manifest::plan::{Plan, differing};
 use crate::manifest::progress;
-use crate::refusal::Mistake;
-use crate::{Admin, Requester, Result};
-use crate::{Policy, Refusal};
+use crate::refusal::{Mistake, run_blocking};
+use crate::{Admin, Policy, Refusal, Requester, Result};
 
 /// An entry of either section.
 pub struct Declared {
@@ -84,14 +84,14 @@ pub async fn plan(admin: &Admin, declared: Vec<Declared>, requester: &Requester,
     let is_caller = |key: &EntryKey| requester.account_kind == Some(kind_of(key.0)) && requester.account == key.1;
     progress::begin_step("comparing accounts and keys", declared.len());
     let pairs = Vec::from_iter(declared.into_iter().map(|it| (find(&it.key), it)));
-    let compared = progress::map_in_parallel(pairs, |(known, it)| {
-        known
-            .as_ref()
-            .zip(it.change.password())
-            .is_some_and(|(known, it)| passwords::verify(&known.hash, it.as_bytes()))
-    });
+    let compare = |(known, it): &(Option<Account>, Declared)| {
+        progress::advance();
+        let (Some(known), Some(password)) = (known, it.change.password()) else { return false };
+        passwords::verify(&known.hash, password.as_bytes())
+    };
+    let compared = run_blocking(move || hashing::map_in_parallel(&pairs, compare).into_iter().zip(pairs));
     let mut writes = Vec::new();
-    for ((known, Declared { index, key, mut change }), is_same_secret) in compared.await? {
+    for (is_same_secret, (known, Declared { index, key, mut change })) in compared.await? {
         // An old account may have a password that is refused today.
         let has_secret = change.secret.take_if(|_| is_same_secret).is_some() || change.secret.is_some();
         let field = secret_field(key.0);
