@@ -3,6 +3,7 @@
 //! The key of a record is a list of words separated by NUL; its value is JSON.
 
 mod acl;
+mod acl_holders;
 mod acl_list;
 pub mod ban_file;
 mod bans;
@@ -22,7 +23,6 @@ use std::sync::Arc;
 
 use model::access::rules::{Operations, Topics, filter_covers};
 use model::access::{AclSubject, Denials, Operation, ReadRules, Verdict};
-use model::collections::sorted::SortedSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +30,7 @@ use crate::accounts::{ACCOUNT, Account, AccountKind};
 use crate::passwords;
 use crate::restriction::Restriction;
 use acl::Acl;
+use acl_holders::AclHolders;
 use acl_list::{ACL_LIST, StoredList};
 pub use acl_list::{AclList, AclRule};
 use bans::{BAN, Bans};
@@ -181,8 +182,8 @@ pub struct Lists {
     digests: Digests,
     acl: ByName<Acl>,
     acl_lists: ByName<StoredList>,
-    /// The names in `acl` or `acl_lists`, each with the number of its entries that count.
-    acl_holders: BTreeMap<Kind, SortedSet<(Arc<str>, usize)>>,
+    /// The names in `acl` or `acl_lists`.
+    acl_holders: BTreeMap<Kind, AclHolders>,
     acl_counts: TenantCounts,
     tenants: Tenants,
     pub latches: Latches,
@@ -338,9 +339,21 @@ impl Lists {
         self.acl_counts.of(tenant)
     }
 
-    /// Returns the sorted names of a kind that have ACL entries or a list, each with the length of [`Lists::acl_entries_of_name`].
-    pub fn acl_holders(&self, kind: Kind) -> impl DoubleEndedIterator<Item = (&str, usize)> {
-        self.acl_holders.get(&kind).into_iter().flat_map(SortedSet::iter).map(|(name, count)| (&**name, *count))
+    /// Returns the sorted names of a kind that have ACL entries or a list.
+    pub fn acl_holders(&self, kind: Kind) -> impl DoubleEndedIterator<Item = &str> {
+        self.acl_holders.get(&kind).into_iter().flat_map(AclHolders::names)
+    }
+
+    /// Returns the number of ACL entries of the names with a prefix, and those after the first `skip`, sorted by their names.
+    pub fn acl_entries_from(
+        &self,
+        kind: Kind,
+        prefix: &str,
+        skip: usize,
+    ) -> (usize, impl Iterator<Item = (&str, &AclEntry)> + use<'_>) {
+        let (count, names) = self.acl_holders.get(&kind).map(|holders| holders.seek(prefix, skip)).unzip();
+        let entries = move |(name, skip)| self.acl_entries_of_name(kind, name).skip(skip).map(move |it| (name, it));
+        (count.unwrap_or(0), names.into_iter().flatten().flat_map(entries))
     }
 
     /// Updates the counts after a change of a name, which had this [`Lists::acl_count`].
@@ -349,9 +362,8 @@ impl Lists {
         self.acl_counts.change(name, before, stored);
         let single =
             self.acl.get(kind, name).map_or(0, |acl| list.map_or(acl.len(), |it| acl.count_after(it.created_at)));
-        let (count, holders) =
-            (single + list.map_or(0, |it| it.entries.len()), self.acl_holders.entry(kind).or_default());
-        _ = if stored == 0 { holders.take(name.as_bytes()) } else { holders.replace((name.into(), count)) };
+        let count = single + list.map_or(0, |it| it.entries.len());
+        self.acl_holders.entry(kind).or_default().set(name, (stored > 0).then_some(count));
     }
 
     /// True if a record from a file can be applied, and a login can afford its hash.

@@ -200,17 +200,17 @@ async fn rules(admin: &Admin, request: Request) -> Result<Answer> {
     let part = if is_paged && !is_filtered { page.range() } else { 0..usize::MAX };
     let (mut all, mut count) = (Vec::new(), 0);
     for of in [Kind::ClientId, Kind::Username, Kind::All].into_iter().filter(|of| kind.is_none_or(|kind| kind == *of)) {
-        let entries_of = |who| lists.acl_entries_of_name(of, &request.namespace.qualify(who));
-        let mut add = |(who, len): (_, usize)| {
-            if count < part.end && part.start < count + len {
-                let wanted = entries_of(who).take(part.end - count).skip(part.start.saturating_sub(count));
-                all.extend(wanted.map(|entry| (of, who, entry)));
-            }
+        let (skip, room) = (part.start.saturating_sub(count), part.end.saturating_sub(count.max(part.start)));
+        // The rules of a tenant for everybody are listed only to that tenant.
+        if let Some(who) = name.as_deref().or((of == Kind::All).then_some("")) {
+            let entries = || lists.acl_entries_of_name(of, &request.namespace.qualify(who));
+            all.extend(entries().skip(skip).take(room).map(|entry| (of, who, entry)));
+            count += entries().count();
+        } else {
+            let prefix = request.namespace.qualify("");
+            let (len, entries) = lists.acl_entries_from(of, &prefix, skip);
+            all.extend(entries.take(room).map(|(stored, entry)| (of, &stored[prefix.len()..], entry)));
             count += len;
-        };
-        match name.as_deref() {
-            Some(name) => add((name, entries_of(name).count())),
-            None => acl::holders(&lists, &request.namespace, of).for_each(add),
         }
     }
     if !is_paged {

@@ -113,7 +113,7 @@ async fn list(admin: &Admin, kind: Kind, request: Request) -> Result<Reply> {
     find_source(admin)?;
     let (page, part) = (request.page()?, request.query(&format!("like_{}", kind.as_str())));
     let lists = admin.node.access_control().lists();
-    let names = acl::holders(&lists, &request.namespace, kind).rev().map(|(name, _)| name);
+    let names = acl::holders(&lists, &request.namespace, kind).rev();
     let listing = page.select_counting(names.filter(|name| part.is_none_or(|part| name.contains(part))));
     let listing = listing
         .map(|name| list_json(kind, name, lists.acl_rules(kind, &request.namespace.qualify(name)).unwrap_or_default()));

@@ -187,7 +187,8 @@ fn no_step_of_a_replacement_lifts_a_denial_that_both_lists_have() {
             lists.apply(&key, value.as_deref());
             assert_eq!((may_publish(&lists, "a/b"), may_publish(&lists, "a/b/c")), (Some(false), Some(true)));
             assert_eq!(lists.acl_rules(Kind::Username, "joe"), Some(rules.clone()));
-            assert!(lists.acl_holders(Kind::Username).eq([("joe", 2)]));
+            assert!(lists.acl_holders(Kind::Username).eq(["joe"]));
+            assert_eq!(lists.acl_entries_from(Kind::Username, "", 0).0, 2);
         }
     }
     assert_eq!((may_publish(&lists, "b"), lists.count()), (None, 1));
@@ -208,7 +209,7 @@ fn a_later_entry_counts_before_a_list_and_a_topic_is_removed_from_both() {
         put(&mut lists, &later.key(Kind::All, ""), &AclEntry { created_at: 6, ..later });
     }
     assert_eq!(lists.acl_rules(Kind::All, "").expect("rules")[..2], [rule("a", true), rule("a", false)]);
-    assert!(lists.acl_holders(Kind::All).eq([("", 4)]));
+    assert_eq!(lists.acl_entries_from(Kind::All, "", 0).0, 4);
     let removal = lists.removal_of_acl_topic(Kind::All, "", "a");
     write(&mut lists, removal);
     assert_eq!(lists.acl_rules(Kind::All, ""), Some(vec![rule("u/${username}-x", true)]));

@@ -48,15 +48,11 @@ pub fn check_rule(kind: Kind, stored: &str, AclRule { topic, action, only, .. }:
     Ok(())
 }
 
-/// Returns the sorted names of a namespace that have rules, with their numbers of entries. The rules of a tenant for everybody have
+/// Returns the sorted names of a namespace that have rules. The rules of a tenant for everybody have
 /// no name by which the platform could tell them from its own, so only that tenant lists them.
-pub fn holders<'a>(
-    lists: &'a Lists,
-    namespace: &Namespace,
-    kind: Kind,
-) -> impl DoubleEndedIterator<Item = (&'a str, usize)> {
-    let names = lists.acl_holders(kind).filter_map(|(name, count)| Some((namespace.strip(name)?, count)));
-    names.filter(move |(name, _)| kind != Kind::All || name.is_empty())
+pub fn holders<'a>(lists: &'a Lists, namespace: &Namespace, kind: Kind) -> impl DoubleEndedIterator<Item = &'a str> {
+    let names = lists.acl_holders(kind).filter_map(|name| namespace.strip(name));
+    names.filter(move |name| kind != Kind::All || name.is_empty())
 }
 
 /// Refuses the account of a tenant a change that would remove a denial of the platform: any of this stored name, or one of a topic.
@@ -212,6 +208,6 @@ pub async fn delete(node: &Arc<Node>, namespace: Namespace, holders: Vec<(Kind, 
 /// Removes the rules of all names.
 pub async fn delete_all(node: &Arc<Node>) -> Result<()> {
     let of_kind =
-        |kind| Vec::from_iter(node.access_control().lists().acl_holders(kind).map(|(name, _)| (kind, name.to_owned())));
+        |kind| Vec::from_iter(node.access_control().lists().acl_holders(kind).map(|name| (kind, name.to_owned())));
     delete(node, Namespace::PLATFORM, [Kind::All, Kind::Username, Kind::ClientId].map(of_kind).concat()).await.map(drop)
 }

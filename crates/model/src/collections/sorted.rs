@@ -164,7 +164,7 @@ impl<T: Keyed> SortedSet<T> {
     }
 
     /// The number of keys from `low` up to, but without, the greater key `high`. It reads only the lengths of the chunks between.
-    pub(crate) fn count_between(&self, low: &[u8], high: &[u8]) -> usize {
+    pub fn count_between(&self, low: &[u8], high: &[u8]) -> usize {
         let [(first, skipped), (last, taken)] =
             [low, high].map(|key| self.find(key).unwrap_or_else(|position| position));
         self.runs[first..last].iter().map(Vec::len).sum::<usize>() + taken - skipped

@@ -118,8 +118,7 @@ impl Writes {
 /// Reads the rules name by name, so that no change waits for the whole dump.
 pub fn dump(node: &Node) -> impl Iterator<Item = AclEntry> {
     let holders = |kind| {
-        let names =
-            Vec::from_iter(node.access_control().lists().acl_holders(kind).map(|(name, _)| Box::<str>::from(name)));
+        let names = Vec::from_iter(node.access_control().lists().acl_holders(kind).map(Box::<str>::from));
         names.into_iter().map(move |stored| (kind, stored))
     };
     KINDS.into_iter().flat_map(holders).flat_map(|(kind, stored)| {
