@@ -157,7 +157,10 @@ async fn start(admin: &Admin, request: Request) -> Result<Answer> {
     if !(1..=SECONDS_MAX).contains(&wanted.seconds) {
         return Err(Refusal::bad_parameter(format!("seconds must be a number from 1 to {SECONDS_MAX}")));
     }
-    query::ask_cluster(admin, Start(wanted)).await?;
+    if query::ask_cluster(admin, Start(wanted)).await?.contains(&false) {
+        query::ask_cluster(admin, End).await?;
+        return Err(Refusal::failed("a node cannot start the thread of the trace"));
+    }
     messages(admin, request).await
 }
 

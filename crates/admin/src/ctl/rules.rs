@@ -88,11 +88,14 @@ pub(super) const COMMANDS: &[Command] = &[
         .delete("resources/{ResourceId}")
         .run(|call| call.run_lenient_deletion())
         .refusal("Cannot delete resource as {cause}"),
-    change("resources update <ResourceId>", "Change a resource, also while rules use it")
-        .options(&[CONFIG, DESCRIPTION])
-        .put("resources/{ResourceId}")
-        .text("Resource update successfully")
-        .refusal("Resource update failed: {cause}"),
+    change(
+        "resources update <ResourceId>",
+        "Change a resource, also while rules use it; --config replaces all parameters",
+    )
+    .options(&[CONFIG, DESCRIPTION])
+    .put("resources/{ResourceId}")
+    .text("Resource update successfully")
+    .refusal("Resource update failed: {cause}"),
     command("resource-types list", "List the types of resources")
         .list("resource_types")
         .columns("name title.en")
