@@ -15,7 +15,7 @@ const OUTLASTED_MS: u64 = 27_000;
 
 /// Asks seldom, as the wait is long.
 #[track_caller]
-fn until(what: &str, holds: impl Fn() -> bool) {
+fn until(what: &str, mut holds: impl FnMut() -> bool) {
     until_within(GIVEN_UP_WITHIN, what, || {
         std::thread::sleep(Duration::from_millis(200));
         holds()
@@ -78,18 +78,22 @@ fn a_failing_record_is_a_dead_letter_only_beside_records_that_pass() {
     load(&node, &hook.url, "message.publish", "web.hook.request_timeout = 60s");
     device.publish("status", "online", 1);
     until("the event has failed", || !get(&node, "web_hook")[0]["last_error"].is_null());
-    node.client("healthy").publish("status", "welcome", 1);
-
-    until("the event is a dead letter", || get(&node, "web_hook")[0]["dead_letters"] == 1);
+    // A request that overlaps an attempt of the failing record proves nothing, so the healthy device goes on.
+    let mut healthy = node.client("healthy");
+    until("the event is a dead letter", || {
+        healthy.publish("status", "welcome", 1);
+        get(&node, "web_hook")[0]["dead_letters"] == 1
+    });
     gives_up_a_record(&node, "unknown");
     assert_eq!(unknown.accepted(), ["welcome"]);
     until("each greeting is a dead letter", || metric(&node, "greeted", "dead_letters") == 3);
     assert_eq!(greeted.accepted(), ["welcome"; 3]);
     keeps_its_records(&node, "outage");
-    // A request of a healthy device for each failing one shows that the server works.
-    (0..2).for_each(|_| device.publish("outage", "welcome", 1));
+    until("the requests of a healthy device show that the server works", || {
+        healthy.publish("outage", "welcome", 1);
+        metric(&node, "outage", "dead_letters") > 0
+    });
     outage.gets(&["200 POST", "welcome"]);
-    gives_up_a_record(&node, "outage");
     for (id, receiver) in &waiting {
         keeps_its_records(&node, id);
         receiver.answer_with(200);
