@@ -18,6 +18,7 @@ clients archive away
 
 start_new_program() {
 	cp --remove-destination "$new/bin/emqx" "$DIR/$1/bin/"
+	clients mindful "$($NET addr "$1")"
 	start_nodes "$1"
 	await_members "$1"
 	await_listeners "$1"
@@ -36,6 +37,8 @@ upgrade() {
 
 step "s1 is upgraded, and the old nodes vote in its Raft log"
 stop_nodes s1
+# From now on their messages wait for commits. The manual says what an old node does if a connection ends meanwhile.
+for h in s2 s3; do clients forgetful "$($NET addr $h)"; done
 start_new_program s1
 DURABILITY=quorum
 await_health

@@ -13,6 +13,7 @@
 //! | `bulk N` | N more large messages go to the archive; `settle` waits for them |
 //! | `dropped N` | the nodes have counted N messages as dropped, so the archive may lack as many |
 //! | `repeats on`, `repeats off` | QoS 2 messages that wait for their PUBREC between the two may come twice. A client that gets the reason 0x89 meanwhile needs no will |
+//! | `forgetful ADDRESS`, `mindful ADDRESS` | in between, a QoS 2 message may come twice if its connection to that node ends before its PUBREC |
 //! | `split on`, `split off` | in between, a new subscription in a divided cluster may miss the messages of the other side |
 //! | `divided` | the cluster has twelve session groups: a new subscription may get a QoS 2 message that was acknowledged before |
 //! | `lost ADDRESS` | the node has died with its sessions: its clients are excused until the next `settle` |
@@ -131,6 +132,8 @@ impl Run<'_> {
             ("bulk", _) => self.workload.bulk_left.store(argument.parse()?, Relaxed),
             ("dropped", _) => roster.ledger.accounts[archive?].may_lack = argument.parse()?,
             ("repeats", "on" | "off") => roster.ledger.allow_repeats(argument == "on"),
+            ("forgetful", _) => _ = roster.ledger.forgetful_nodes.insert(node()?),
+            ("mindful", _) => _ = roster.ledger.forgetful_nodes.remove(&node()?),
             ("split", "on" | "off") => roster.ledger.is_split = argument == "on",
             ("divided", "") => roster.ledger.is_divided = true,
             ("lost", _) => roster.lose(node()?),

@@ -27,9 +27,11 @@ pub(crate) struct Ledger {
     pub is_divided: bool,
     /// Some nodes may not reach each other.
     pub is_split: bool,
+    /// These nodes forget a QoS 2 message whose connection ends before its PUBREC, so its repetition may be delivered too.
+    pub forgetful_nodes: BTreeSet<usize>,
     flows: Vec<Flow>,
     is_repeating: bool,
-    /// Messages that were unacknowledged at some moment while `is_repeating` was set.
+    /// Messages that were unacknowledged at some moment while `is_repeating` was set, or when their publisher left a forgetful node.
     repeatable: BTreeSet<Message>,
     /// First deliveries after a newer message, with their evidence. Each is a violation once its message is acknowledged.
     late: Vec<(Message, String)>,
@@ -221,7 +223,12 @@ impl Ledger {
                 *self.causes.entry(cause).or_default() += 1;
                 self.record(index, Report::Left);
             }
-            Report::Left => (account.node, account.presence, account.is_disconnected) = (None, None, true),
+            Report::Left => {
+                (account.presence, account.is_disconnected) = (None, true);
+                if account.node.take().is_some_and(|node| self.forgetful_nodes.contains(&node)) {
+                    self.excuse_repeats(|flow| flow.publisher == Some(index));
+                }
+            }
             Report::Asleep(connection) => {
                 account.presence = Some(Presence::Offline(connection));
                 counts.sleeps += 1;
@@ -327,7 +334,12 @@ impl Ledger {
     /// Begins or ends a time in which the cluster may route an unacknowledged QoS 2 message again, and drop a will by [`SERVER_BUSY`].
     pub fn allow_repeats(&mut self, is_repeating: bool) {
         self.is_repeating = is_repeating;
-        for (flow, it) in self.flows.iter().enumerate() {
+        self.excuse_repeats(|_| true);
+    }
+
+    /// The unacknowledged messages of these flows may come twice.
+    fn excuse_repeats(&mut self, is_meant: impl Fn(&Flow) -> bool) {
+        for (flow, it) in self.flows.iter().enumerate().filter(|(_, it)| is_meant(it)) {
             self.repeatable.extend(it.unacknowledged.iter().map(|&number| Message { flow, number }));
         }
     }

@@ -354,6 +354,20 @@ fn only_messages_that_are_unacknowledged_in_a_time_of_repeats_may_come_twice() {
 }
 
 #[test]
+fn a_forgetful_node_excuses_only_what_its_publisher_has_left_unacknowledged() {
+    for (node, twice) in
+        [(1, &["all got p1#0 with QoS 2"][..]), (0, &["all got p1#0 with QoS 2", "all got p1#1 with QoS 2"])]
+    {
+        let mut ledger = history(&[ALL], QOS_2, &[], &[0]);
+        ledger.forgetful_nodes.insert(1);
+        ledger.hear(PUBLISHER, Report::Ready { node, connection: 1 });
+        ledger.hear(PUBLISHER, Report::Closed("closed by the broker".into()));
+        [0, 0, 1, 1].into_iter().for_each(|number| ledger.arrive(ALL, QOS_2, number));
+        assert_eq!(found(|findings| *findings = ledger.violations()), twice);
+    }
+}
+
+#[test]
 fn a_late_consumer_needs_the_messages_after_its_creation() {
     let mut ledger = ledger(&[ALL, SINK]);
     [ALL, SINK].into_iter().for_each(|it| ledger.promise(it, 0..1, Duty::Optional));
