@@ -169,9 +169,11 @@ fn a_consumer_takes_a_queue_that_has_filled_its_node_to_another_one() {
 
 #[test]
 fn a_client_with_random_ids_cannot_fill_a_node_and_costs_a_sleeping_device_nothing() {
+    // Sessions end at 70 %, and logins at 80 %. An unoptimised node maps 10 MB more of its code in between.
+    const MEMORY: u64 = 2 * WHOLE_LIMIT;
     for durability in ["quorum", "memory"] {
         let mut node = Node::new();
-        limit(&node, WHOLE_LIMIT);
+        limit(&node, MEMORY);
         node.set("mqtt.session_durability", durability);
         node.start();
         let connect = |user: &str, id: &str| node.connect(id).level(Level::V311).username(user).keep().open();
@@ -181,7 +183,7 @@ fn a_client_with_random_ids_cannot_fill_a_node_and_costs_a_sleeping_device_nothi
         node.client("back end").publish("commands", "wake up", 1);
         assert_eq!(node.json(&["clients", "show", "sleeper"])["expiry_interval"], u32::MAX);
         // The filters alone are larger than the memory.
-        for number in 0..WHOLE_LIMIT / 200_000 {
+        for number in 0..MEMORY / 200_000 {
             let mut client = connect("app", &format!("app-{number}"));
             let filters = ["a", "b", "c", "d"].map(|level| format!("{number}/{}", level.repeat(50_000)));
             let id = client.send_subscribe(&filters.each_ref().map(String::as_str), 1, vec![]);
