@@ -54,3 +54,26 @@ fn a_suback_waits_for_the_route_that_a_replicated_session_has_just_announced() {
         first.suback(id);
     }
 }
+
+#[test]
+fn a_session_whose_connection_has_just_ended_is_kicked_only_with_consent() {
+    let node = &quorum_with(1, |_| ())[0];
+    let mut publisher = node.client("publisher");
+    let kick =
+        |id: &str, query: &str| crate::tenants::platform(node, &format!("DELETE /api/v4/clients/{id}{query}"), "");
+    for number in 0..100 {
+        let id = format!("device-{number}");
+        let mut client = device(node, &id);
+        client.subscribe(&id, 1);
+        publisher.publish(&id, "unacknowledged", 1);
+        client.packet();
+        client.close();
+        if number % 2 == 0 {
+            let refusal = kick(&id, "");
+            assert!(refusal.to_string().contains("1 waiting message"), "{id}: {refusal}");
+        }
+        assert_eq!(kick(&id, "?yes=true")["code"], 0, "{id}");
+    }
+    until("all have ended", || crate::tenants::platform(node, "GET /api/v4/clients", "")["meta"]["count"] == 1);
+    assert_ne!(kick("device-0", "?yes=true")["code"], 0);
+}

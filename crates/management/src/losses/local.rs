@@ -103,13 +103,22 @@ pub async fn count_here(node: &Node, selects: impl Selection) -> Option<Tally> {
 /// Like [`count_here`] among these sessions, which needs no search.
 pub(super) async fn count_ids(node: &Node, ids: BTreeSet<String>, selects: impl Selection) -> Option<Tally> {
     let (shared, mut all) = (Arc::new((ids, selects)), Tally::default());
-    for shard in 0..node.shard_count() {
+    let mut missing = Vec::from_iter(shared.0.iter().cloned());
+    // The replica comes last, and has also the sessions whose connections have just ended.
+    for (shard, is_replica) in (0..node.shard_count()).map(|shard| (shard, false)).chain([(0, true)]) {
         let shared = shared.clone();
         let step = node.query_shard(shard, move |view| {
-            let found = shared.0.iter().filter_map(|id| view.list_fields(id)).filter(&shared.1);
-            found.map(|it| Tally::of(&it)).fold(all, Tally::plus)
+            missing.retain(|id| {
+                let found = match is_replica {
+                    true => view.replica.and_then(|it| it.list_fields(id).or_else(|| it.attached_here(id))),
+                    false => view.shard.directory().list_fields(id),
+                };
+                all = found.iter().filter(|it| shared.1(it)).map(Tally::of).fold(all, Tally::plus);
+                found.is_none()
+            });
+            (all, missing)
         });
-        all = step.await.ok()?;
+        (all, missing) = step.await.ok()?;
     }
     all.messages +=
         count_in_shared_groups(node, move |it| shared.0.contains(it.identity.client_id) && shared.1(it)).await?;

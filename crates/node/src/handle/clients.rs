@@ -1,6 +1,7 @@
 //! Reads and changes the clients of this node.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use auth::{AccessControl, ClientProfile, Grant};
 use broker::ClientInfo;
@@ -12,7 +13,12 @@ use crate::shard::history::PastEvent;
 use crate::shard::message::{
     ClientCommand, ClientLimitOverride, CongestedClient, Reply, ShardCommand, TransportDetails,
 };
+use crate::shard::view::ShardView;
 use crate::status::Denials;
+
+/// The longest wait for the commit of a connection's start or end, and the interval of its checks. It is below the limit of a query.
+const TRANSIT_LIMIT: Duration = Duration::from_secs(3);
+const TRANSIT_POLL: Duration = Duration::from_millis(2);
 
 impl Node {
     /// Returns details, socket traffic and ACL denials of those listed clients that are on this node.
@@ -112,8 +118,26 @@ impl Node {
     }
 
     /// Sends a command about a session to the client's home shard. If the session is not there, tries the replica on shard
-    /// 0.
+    /// 0, and waits for one that is on its way between the two.
     async fn change_session(&self, id: &str, command: impl Fn(String, Reply<bool>) -> ClientCommand) -> bool {
-        self.ask_home(id, &command).await || self.shards[0].ask(|reply| command(id.to_owned(), reply)).await == Ok(true)
+        let end = Instant::now() + TRANSIT_LIMIT;
+        while !self.ask_home(id, &command).await {
+            let is_in_transit = self.is_in_transit(id).await;
+            if self.shards[0].ask(|reply| command(id.to_owned(), reply)).await == Ok(true) {
+                break;
+            } else if !is_in_transit || Instant::now() >= end {
+                return false;
+            }
+            tokio::time::sleep(TRANSIT_POLL).await;
+        }
+        true
+    }
+
+    /// True if a client's shard lacks a session that the Raft log has attached to this node.
+    async fn is_in_transit(&self, id: &str) -> bool {
+        let (for_log, for_shard) = (id.to_owned(), id.to_owned());
+        let in_log = move |view: ShardView<'_>| view.replica.is_some_and(|it| it.attached_here(&for_log).is_some());
+        let in_shard = move |view: ShardView<'_>| view.shard.directory().connection(&for_shard).is_some();
+        self.shards[0].query(in_log).await == Ok(true) && self.home_shard(id).query(in_shard).await == Ok(false)
     }
 }

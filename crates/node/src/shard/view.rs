@@ -38,11 +38,7 @@ pub struct ShardView<'a> {
     pub journals: Option<&'a dyn JournalFiles>,
 }
 
-impl<'a> ShardView<'a> {
-    pub fn list_fields(self, client: &str) -> Option<ClientListFields<'a>> {
-        self.shard.directory().list_fields(client).or_else(|| self.replica?.list_fields(client))
-    }
-
+impl ShardView<'_> {
     /// The time as the replicas take it.
     pub fn replica_now(self) -> consensus::Now {
         consensus::Now { at: self.now.0, unix: platform::Clock::epoch().0 }

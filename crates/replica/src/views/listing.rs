@@ -121,6 +121,15 @@ impl Replicas {
         self.all_participants().for_each(|participant| participant.add_gauges(gauges));
     }
 
+    /// A session that the Raft log has attached to this node. No list has it from the end of its connection until that is committed.
+    pub fn attached_here(&self, id: &str) -> Option<ClientListFields<'_>> {
+        let replica = self.participant_for(id);
+        let table = &replica.sessions().table;
+        let session = table.pages.get(table.find(id)?).filter(|it| it.is_attached() && it.node == replica.node)?;
+        let facts = codec::take(&mut &*session.facts)?;
+        Some(ListedSession { session, facts, disconnected_at: None, of_groups: (0, 0) }.list_fields())
+    }
+
     pub fn index_entry(&self, id: &str) -> Option<(Arc<str>, usize)> {
         self.participant_for(id).find_listed_session(id).map(ListedSession::into_index_entry)
     }
