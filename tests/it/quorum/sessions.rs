@@ -64,6 +64,7 @@ fn a_session_whose_connection_has_just_ended_is_kicked_only_with_consent() {
     for number in 0..100 {
         let id = format!("device-{number}");
         let mut client = device(node, &id);
+        client.acknowledge_by_hand();
         client.subscribe(&id, 1);
         publisher.publish(&id, "unacknowledged", 1);
         client.packet();
@@ -72,8 +73,8 @@ fn a_session_whose_connection_has_just_ended_is_kicked_only_with_consent() {
             let refusal = kick(&id, "");
             assert!(refusal.to_string().contains("1 waiting message"), "{id}: {refusal}");
         }
-        assert_eq!(kick(&id, "?yes=true")["code"], 0, "{id}");
+        kick(&id, "?yes=true");
+        assert!(!node.connect(&id).keep().open().present, "{id} has outlived its kick");
     }
-    until("all have ended", || crate::tenants::platform(node, "GET /api/v4/clients", "")["meta"]["count"] == 1);
-    assert_ne!(kick("device-0", "?yes=true")["code"], 0);
+    assert_eq!(node.ctl(&["clients", "kick", "unknown"]).out, "Not Found.\n");
 }
