@@ -106,5 +106,7 @@ end_node() {
 gone() {
 	local stat
 	stat=$(cat "/proc/$1/stat" 2>/dev/null) || return 0
-	[[ ${stat##*) } == Z* ]] || { echo "pid $1 is still there"; return 1; }
+	# A process is a zombie as soon as its first thread has ended. Its files and locks are free only after the last one.
+	read -ra stat <<<"${stat##*) }"
+	[[ ${stat[0]} == Z && ${stat[17]} -le 1 ]] || { echo "pid $1 is still there"; return 1; }
 }
