@@ -102,11 +102,10 @@ end_node() {
 	until_ok 15 gone "$pid" || kill -KILL "$pid"
 }
 
-# gone PID : succeeds if the process has ended. A zombie has ended.
+# gone PID : succeeds if the process has ended. A zombie has ended once its other threads have, which keep its files and locks.
 gone() {
 	local stat
 	stat=$(cat "/proc/$1/stat" 2>/dev/null) || return 0
-	# A process is a zombie as soon as its first thread has ended. Its files and locks are free only after the last one.
 	read -ra stat <<<"${stat##*) }"
 	[[ ${stat[0]} == Z && ${stat[17]} -le 1 ]] || { echo "pid $1 is still there"; return 1; }
 }
