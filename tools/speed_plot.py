@@ -41,7 +41,7 @@ def bars(cells: list[str]) -> list[tuple[str, float | None, str]]:
     clean, persistent = float(number(cells[0]) or 0), float(number(cells[1]) or 0)
     result: list[tuple[str, float | None, str]] = [("FlockMQ", clean, f"{clean:,.0f}")]
     for peer, cell in zip(PEERS, cells[2:]):
-        ratio = 1.0 if cell == "equal" else number(cell)
+        ratio = 1.0 if "equal" in cell else number(cell)
         value = ratio and float(f"{clean * ratio if 'shorter' in cell else clean / ratio:.2g}")
         result.append((peer, value, f"{value:,.0f}" if value else cell))
     return [*result, ("FlockMQ, synced to disk", persistent, f"{persistent:,.0f}")]
