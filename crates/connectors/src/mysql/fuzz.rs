@@ -95,6 +95,21 @@ fn a_login_has_one_outcome_however_it_is_cut() {
     });
 }
 
+#[test]
+fn a_probe_fails_only_if_a_stall_outlasts_a_pause() {
+    let number = |value| table(&[3], &[0, 0, value, 0, 0, 0], END);
+    let probe = |stalls: &[Vec<Vec<u8>>]| {
+        let set_up = [vec![OK.to_vec()], prepared(0), number(255), prepared(0), prepared(0)].concat();
+        let script = Script::new(&framed(&[set_up, stalls.concat()].concat()), Cuts::NONE);
+        let mut rows = Rows::new(crate::sql::Statement("DELETE FROM t"));
+        rows.is_trial = true;
+        finish(OpenConnection::new(script).write(&rows, Duration::from_secs(4))).map_err(|error| error.why)
+    };
+    assert_eq!(probe(&[number(0)]), Ok(0));
+    assert_eq!(probe(&[number(1), vec![OK.to_vec()], number(0)]), Ok(0));
+    assert!(probe(&[number(1), vec![OK.to_vec()], number(1)]).unwrap_err().starts_with("writes wait"));
+}
+
 /// Asserts that a look-up gives up on this answer before it has taken much memory.
 fn assert_too_large(answer: &[Vec<u8>]) {
     let script = Script::new(&[framed(&prepared(1)), answer.concat()].concat(), Cuts::NONE);

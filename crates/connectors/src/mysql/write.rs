@@ -61,8 +61,8 @@ const OF_WRITES: [u16; 10] = [3, 1026, 1180, 1197, 1461, 1467, 1598, 1637, 1665,
 /// Error codes that `SIGNAL` raises in a trigger or procedure.
 const RAISED: [u16; 2] = [1643, 1644];
 const LOCK_WAIT: u16 = 1205;
-/// Counts the sessions that have waited a second for a replica, a lock or a commit. An account sees at least its own
-/// sessions.
+/// Counts the statements that have run for a second, and now wait for a replica, a lock or a commit. An account sees at least
+/// its own sessions.
 const STALLED: &str = "SELECT count(*) FROM information_schema.processlist WHERE time >= 1 AND db = database() AND command <> 'Sleep' \
     AND (state LIKE 'waiting for %' OR state IN ('commit', 'query end'))";
 /// Counts the tables of the account that a rollback may not restore.
@@ -88,7 +88,7 @@ impl OpenConnection {
                 other => other,
             })?;
         let written = match rows.statement.split_at_row() {
-            _ if rows.is_trial => self.trial_write(statement, rows).await,
+            _ if rows.is_trial => self.trial_write(statement, rows, limit).await,
             _ if rows.count() == 0 => Ok(0),
             Some(_) => self.insert(statement, parameters).await.map(|()| count),
             None => self.write_in_transaction(statement, rows).await.map(|_| rows.count()),
@@ -138,9 +138,9 @@ impl OpenConnection {
 
     /// Tests a write and rolls it back. A rollback never waits for a replica, so stalled replication is checked separately
     /// first.
-    async fn trial_write(&mut self, statement: u32, rows: &Rows<'_>) -> Result<usize, ExchangeError> {
+    async fn trial_write(&mut self, statement: u32, rows: &Rows<'_>, limit: Duration) -> Result<usize, ExchangeError> {
         self.is_idle = false;
-        if self.run_query(STALLED, &[]).await?.first_number() != Some(0) {
+        if self.is_stalled(limit).await? {
             return Err(ExchangeError::Broken("writes wait for a replica, a lock or the disk".into()));
         }
         if rows.count() > 0 && self.run_query(WITHOUT_ROLLBACK, &[]).await?.first_number() == Some(0) {
@@ -148,6 +148,15 @@ impl OpenConnection {
         }
         self.is_idle = true;
         Ok(0)
+    }
+
+    /// Asks twice, with a pause. The server has only the age of a statement, so the ordinary commit of a slow one looks like a stall.
+    async fn is_stalled(&mut self, limit: Duration) -> Result<bool, ExchangeError> {
+        if self.run_query(STALLED, &[]).await?.first_number() == Some(0) {
+            return Ok(false);
+        }
+        self.query(&format!("DO SLEEP({:.3})", (limit / 4).as_secs_f64().min(1.0))).await?;
+        Ok(self.run_query(STALLED, &[]).await?.first_number() != Some(0))
     }
 
     /// Writes the rows in a transaction and returns the number changed. A refused value rolls back; other errors end the
